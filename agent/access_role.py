@@ -76,6 +76,7 @@ class AccessRole:
                 await self._serve(services, node_id=node_id, fabric=fabric)
 
     async def _serve(self, services: ServiceNetwork, *, node_id: str, fabric: str) -> None:
+        """Creates the gateway for private devices, and runs it on the current table."""
         from cloudless.agent.access.gateway import Gateway
 
         self._gateway = Gateway(

@@ -107,6 +107,7 @@ class Agent:
         )
 
     async def _refresh_metrics(self) -> None:
+        """Refreshes the metrics of the object store and the ingress, if the node has been built."""
         if self._node is not None:
             await self._node.storage.refresh_metrics()
             await self._node.ingress.refresh_metrics()

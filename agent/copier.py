@@ -67,6 +67,7 @@ class Plan:
 
 
 def main() -> None:
+    """Opens the plan's root, awaits a go on stdin, copies confined, and reports as JSON on stderr."""
     plan = Plan(**json.loads(sys.argv[1]))
     report, failure = Report(), None
     signal.signal(signal.SIGTERM, _stop)
@@ -94,6 +95,7 @@ def main() -> None:
 
 
 def _open_root(plan: Plan) -> int:
+    """Returns an O_PATH descriptor of the plan's root, following no symlink for a node's path."""
     if plan.of_node:
         try:
             return resolve(os.open("/", os.O_PATH), plan.root, os.O_PATH | os.O_DIRECTORY, _RESOLVE_NO_SYMLINKS)
@@ -299,6 +301,7 @@ def _hierarchies(names: Collection[str]) -> dict[str, str]:
 
 
 def _from_os_error(error: OSError, path: str) -> CloudlessError:
+    """Returns the CloudlessError that corresponds to the OS error's errno, naming the path."""
     text = error.strerror or str(error)
     match error.errno:
         case errno.ENOENT:

@@ -127,6 +127,7 @@ class IngressRole:
         return [client for service, client in sleep.last_clients(shown, now_s=time.time()) if service in wanted]
 
     def access_log(self, asked: AccessLogOpen) -> AsyncGenerator[bytes, None]:
+        """Returns a generator of the requested lines of this node's ingress access log."""
         from cloudless.agent.ingress import log_reader
 
         return log_reader.read(self._directory, asked)

@@ -130,6 +130,7 @@ def _require_threads() -> None:
 
 
 async def _run(config: AgentConfig) -> None:
+    """Runs an agent with handlers for SIGTERM, SIGINT and SIGHUP, and explains known OS errors."""
     agent = Agent(config)
     loop = asyncio.get_running_loop()
     loop.add_signal_handler(signal.SIGTERM, agent.stop_for_restart)
@@ -146,6 +147,7 @@ async def _run(config: AgentConfig) -> None:
 
 
 def exit_code(error: CloudlessError) -> int:
+    """Returns the agent's exit status for the error, by its reason or else by its class."""
     by_reason = {
         "PortInUse": EXIT_ADDRESS_IN_USE,
         "AlreadyRunning": EXIT_DIRECTORY_IN_USE,

@@ -90,6 +90,7 @@ def _agent_stopped(config: AgentConfig) -> Iterator[None]:
 
 
 def main(argv: Sequence[str]) -> int:
+    """Forgets the node's identity once confirmed, or only checks with `--check`; returns the status."""
     arguments = [arg for arg in argv if arg not in _SWITCHES]
     try:
         config = load(AgentConfig, _PROGRAM, arguments, os.environ, about=_ABOUT)

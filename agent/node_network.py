@@ -75,6 +75,7 @@ class NodeNetwork:
         descriptors: Descriptors,
         dns_wait_s: float = 0.0,
     ) -> None:
+        """Builds the subnets, membership and proxy, and the service network if replicas have networks."""
         self._config, self._callbacks, self._descriptors = config, callbacks, descriptors
         self._serving = asyncio.Event()
         self._node_id, self._fabric = credentials.spiffe_id.name, fabric_of(credentials.first_bundle_pem)
@@ -107,6 +108,7 @@ class NodeNetwork:
             )
 
     def _services(self, ipv6: Embedding | None, dns_wait_s: float) -> ServiceNetwork:
+        """Builds the service network, whose DNS answers wait up to `dns_wait_s` until the node serves."""
         from cloudless.agent.network.services import ServiceNetwork
 
         async def until_serving() -> None:
@@ -260,6 +262,7 @@ def has_replica_networks(config: AgentConfig) -> bool:
 
 
 async def ipv6_of_replicas(config: AgentConfig, credentials: Credentials) -> Embedding | None:
+    """Determines in a thread how the replicas get IPv6 addresses, and returns None if they do not."""
     return await asyncio.to_thread(_ipv6, config, credentials.spiffe_id.trust_domain)
 
 

@@ -52,6 +52,7 @@ def fetching_with(read: Read) -> Iterator[None]:
 
 
 async def _read_from_coordinator(request: pb.ReadReleaseRequest) -> pb.ReadReleaseResponse:
+    """Reads a range of a release through the current reader; raises Unavailable if there is none."""
     if (read := _reader.get()) is None:
         raise Unavailable("no coordinator is connected", reason="CoordinatorUnreachable")
     return await read(request)
@@ -65,6 +66,7 @@ class Parts:
         self.read = read
 
     def missing(self, names: Iterable[str]) -> list[str]:
+        """Returns the named parts that the release directory lacks, or none if it has no list of parts."""
         present = parts_in(self.directory)
         return [] if present is None else [name for name in names if name not in present]
 
@@ -114,6 +116,7 @@ class Parts:
 
 
 def _try_lock(descriptor: int) -> bool:
+    """Takes an exclusive lock on the descriptor without waiting, and returns whether it succeeded."""
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:

@@ -125,6 +125,7 @@ async def remove_all(config: AgentConfig, *, delete_volumes: bool = False, keep_
 
 
 def main(argv: Sequence[str] | None = None) -> int:
+    """Removes what the agent has created and returns the exit status; without `--yes` it only warns."""
     arguments = list(sys.argv[1:] if argv is None else argv)
     confirmed = "--yes" in arguments
     try:

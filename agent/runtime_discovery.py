@@ -160,6 +160,7 @@ class Runtimes:
         return True
 
     def _make(self, name: str) -> Runtime:
+        """Builds the named runtime, by default that of processes; raises if containerd has no socket."""
         config = self.config
         if name == "containerd":
             if not Path(address := config.runtime.containerd_address).is_socket():

@@ -261,6 +261,7 @@ def select(
 
 
 def _from_environment(environment: Mapping[str, str]) -> Context:
+    """Builds a context without credentials from the CLOUDLESS_* variables and the CA file."""
     try:
         with Path(environment.get("CLOUDLESS_CA_FILE", "")).expanduser().open("rb") as file:
             bundle = file.read(MAX_BYTES).decode("latin-1")
@@ -435,6 +436,7 @@ def _text(node: loader.Node | None, refusal: str) -> str:
 
 
 def _time_ms(node: loader.Node | None, refusal: str) -> int:
+    """Returns the node's integer time, or 0 if it is absent; raises `refusal` if it is invalid."""
     try:
         time_ms = int(decimal(_text(node, refusal) or "0"))
     except ValueError:

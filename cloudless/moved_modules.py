@@ -284,5 +284,6 @@ class _Finder:
 
 
 def install() -> None:
+    """Inserts the finder for moved modules at the front of `sys.meta_path`."""
     # Must come first. Otherwise a moved package's modules would be found in its new directory and run a second time.
     sys.meta_path.insert(0, _Finder())

@@ -22,6 +22,7 @@ def span(ms: int) -> str:
 
 
 def counted(count: int, noun: str, plural: str = "") -> str:
+    """Returns the count with thousands separators, followed by the singular or plural noun."""
     return f"{count:,} {noun if count == 1 else plural or noun + 's'}"
 
 

@@ -126,6 +126,7 @@ class Coordinator:
         return self
 
     async def _start(self) -> None:
+        """Opens the data directory and the store, and starts every server and background loop."""
         # Components stop in the reverse order of their start.
         config, clock, stack = self.config, self.clock, self._stack
         bootstrap.check_addresses(config)
@@ -359,6 +360,7 @@ class Coordinator:
             self._run(finding, "member-search")
 
     async def _serve_metrics(self, config: MetricsConfig, guard: metrics.Guard | None = None) -> str:
+        """Starts a metrics server that stops with the coordinator, and returns its address, or "" if off."""
         served = await metrics.serve(config, health=self.healthy, prepare=self._count, guard=guard)
         if served is None:
             return ""
@@ -366,6 +368,7 @@ class Coordinator:
         return served.address
 
     async def _open_store(self, restored: BackupInfo | None) -> None:
+        """Opens the engine and the store, and refuses a log that does not fit the CA or the engine."""
         config, trust_domain = self.config, self.identity.authority.trust_domain
         self._refusals = MemberRefusals(config.id, self.clock)
         self.machine = FabricMachine(trust_domain, member=config.id, audited=audit.carried)

@@ -57,6 +57,7 @@ async def _single(wiring: EngineInputs) -> PreparedEngine:
 
 
 async def _etcd(wiring: EngineInputs) -> PreparedEngine:
+    """Returns an engine opener for etcd that is bound to this fabric's identity, without connecting."""
     from cloudless.coordinator.etcd.consistency_check import FabricIdentity
     from cloudless.coordinator.etcd.engine import open_etcd
 
@@ -70,6 +71,7 @@ async def _etcd(wiring: EngineInputs) -> PreparedEngine:
 
 
 async def _raft(wiring: EngineInputs) -> PreparedEngine:
+    """Creates the members' TLS transport, and returns the Raft engine's opener with its addresses."""
     from cloudless.coordinator.raft.engine import RaftEngine, open_raft
     from cloudless.coordinator.raft.network.transport import TlsTransport
     from cloudless.coordinator.raft.options import RaftOptions

@@ -157,6 +157,7 @@ def exit_code(error: CloudlessError) -> int:
 
 
 async def _serve(config: CoordinatorConfig, clock: Clock) -> None:
+    """Starts the coordinator, prints any first credentials, and stops it on SIGTERM or SIGINT."""
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):

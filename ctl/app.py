@@ -61,6 +61,7 @@ class Settings:
 
     @property
     def request_timeout_ms(self) -> int:
+        """Returns the request timeout from the flag or CLOUDLESS_REQUEST_TIMEOUT, or else the default."""
         from cloudless.ctl.arguments import duration_ms
 
         text = self.text("request_timeout", "CLOUDLESS_REQUEST_TIMEOUT")
@@ -139,6 +140,7 @@ class App:
 
     @property
     def config_path(self) -> Path:
+        """Returns the path of the contexts file: that of the flag, or else the default one."""
         from cloudless import contexts
 
         flag = self.settings.flags.get("config_file")
@@ -146,6 +148,7 @@ class App:
 
     @cached_property
     def contexts(self) -> Contexts:
+        """Loads the contexts file, and prints its warning if it has one."""
         from cloudless import contexts
 
         loaded = contexts.load(self.config_path)
@@ -155,6 +158,7 @@ class App:
 
     @cached_property
     def context(self) -> Context:
+        """Returns the context that the flags, the environment or the contexts file select."""
         from cloudless import contexts
 
         return contexts.select(
@@ -186,6 +190,7 @@ class App:
 
     @cached_property
     def client(self) -> Client:
+        """Returns an API client for the context's coordinators; raises InvalidArgument if it has none."""
         context = self.context
         if not context.coordinators:
             raise InvalidArgument(

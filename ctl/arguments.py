@@ -15,6 +15,7 @@ _SKEW_MS_MAX: Final = 5 * 60_000  # a time may come from the clock of another ma
 
 
 def usage(message: str, remedy: str = "") -> InvalidArgument:
+    """Returns an InvalidArgument with the reason Usage, without raising it."""
     return InvalidArgument(message, reason="Usage", remedy=remedy)
 
 

@@ -55,6 +55,7 @@ def lines() -> Iterator[str]:
 
 
 def _commands(group: Group, context: Context) -> Iterator[str]:
+    """Yields the Markdown of each command in the group, recursively: heading, usage, help and flags."""
     for name in group.list_commands(context):
         command = group.get_command(context, name)
         if command is None:
@@ -92,6 +93,7 @@ def _code_cell(text: str) -> str:
 
 
 def _options(params: list[Parameter], context: Context) -> Iterator[str]:
+    """Yields the Markdown table of the parameters' flags, or nothing if there are none."""
     rows = []
     for flags, help in option_rows(params, context):
         cells = (_code_cell(flags), " ".join(help.split()))

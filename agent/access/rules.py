@@ -42,10 +42,12 @@ class Fabric:
 
 
 def table_names(bridge: str) -> dict[str, str]:
+    """Returns the family and name of each of the gateway's nftables tables, by part."""
     return {part: f"ip {ports.table_name(bridge)}_access_{part}" for part in _PARTS}
 
 
 def tables(bridge: str, devices: Devices, fabric: Fabric) -> list[Table]:
+    """Returns the tables that filter, redirect and masquerade the traffic of the devices' link."""
     names, link, own = table_names(bridge), f'"{access_link(bridge)}"', devices.gateway
     redirects = (
         f"iifname != {link} accept",

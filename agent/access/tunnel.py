@@ -79,6 +79,7 @@ class Tunnel:
             )
 
     def _write_rules(self, devices: Devices, fabric: rules.Fabric) -> None:
+        """Applies the changes to the nftables tables, or all of them if they were lost, in one script."""
         known = {} if self.has_lost_rules() else self._tables
         if known and (devices, fabric) == self._compiled:
             return

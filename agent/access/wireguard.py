@@ -72,6 +72,7 @@ def _check_port(port: int) -> None:
 
 
 def _create(kernel: Netlink, name: str) -> None:
+    """Creates the WireGuard link in the kernel, or starts wireguard-go if the kernel lacks support."""
     try:
         kernel.add_link(name, kind="wireguard")
     except OSError as error:
@@ -119,6 +120,7 @@ def remove_link(name: str) -> None:
 
 
 def _wg(*words: str, stdin: str = "") -> str:
+    """Runs `wg` and returns its output, or raises FailedPrecondition if it is missing, fails or hangs."""
     if (program := shutil.which("wg")) is None:
         raise FailedPrecondition("wg is not installed", remedy="apt-get install wireguard-tools")
     try:

@@ -82,6 +82,7 @@ class ContentCache:
         return None
 
     def drop(self, namespace: str, digest: str) -> None:
+        """Deletes the namespace's cached content with this digest, under the cache's lock."""
         with self._locked():
             for path in self._paths(namespace, digest):
                 self._remove(path)
@@ -172,6 +173,7 @@ class ContentCache:
         self._kept_bytes[is_shared] += self._kept[is_shared][path]
 
     def _remove(self, path: Path) -> None:
+        """Deletes a cached file or directory, ignoring OS errors, and stops counting its bytes."""
         is_shared = path.suffix == _SHARED
         self._kept_bytes[is_shared] -= self._kept[is_shared].pop(path, 0)
         with contextlib.suppress(OSError):
@@ -211,6 +213,7 @@ class Download:
 
 
 def _modified_s(path: Path) -> float:
+    """Returns the path's modification time in epoch seconds, or 0 if it cannot be read."""
     try:
         return path.stat().st_mtime
     except OSError:
@@ -218,5 +221,6 @@ def _modified_s(path: Path) -> float:
 
 
 def _size_bytes(path: Path) -> int:
+    """Returns the path's own size plus the allocated bytes of all files below it."""
     below = (os.lstat(os.path.join(at, name)) for at, _, names in os.walk(path) for name in names)
     return path.stat().st_size + sum(512 * stat.st_blocks for stat in below)

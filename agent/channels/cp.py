@@ -159,6 +159,7 @@ async def send_output(module: str, job: bytes, stream: Stream) -> None:
 
 
 def check_paths(paths: Collection[str]) -> None:
+    """Raises InvalidArgument if there are too many paths, or one is empty, too long or contains NUL."""
     if len(paths) > _COMPARED_MAX:
         raise InvalidArgument(f"at most {_COMPARED_MAX} files can be compared", reason="TooManyFiles")
     for path in paths:
@@ -166,6 +167,7 @@ def check_paths(paths: Collection[str]) -> None:
 
 
 def check_path(path: str) -> None:
+    """Raises InvalidArgument if the path is empty, too long or contains NUL."""
     if not path or len(path) > _PATH_MAX or "\0" in path:
         raise InvalidArgument("a path is required", reason="BadPath")
 
@@ -300,6 +302,7 @@ async def _report(process: asyncio.subprocess.Process) -> pb.CopyReport:
 
 
 def _parse_report(stderr: bytes, *, code: int | None = None) -> pb.CopyReport:
+    """Returns the copy report in the last line of stderr, or raises the failure that stderr shows."""
     try:
         values: dict[str, Any] = json.loads(stderr.splitlines()[-1])
         if values.get("error"):

@@ -33,6 +33,7 @@ class StreamBroken(Exception):
 
 
 async def send(stream: Stream, message: pb.ChannelRequest) -> None:
+    """Sends a frame, and raises StreamBroken if the stream fails."""
     try:
         await stream.send(message)
     except CloudlessError as error:
@@ -40,6 +41,7 @@ async def send(stream: Stream, message: pb.ChannelRequest) -> None:
 
 
 async def receive(stream: Stream) -> pb.ChannelResponse:
+    """Returns the next frame; raises PeerDisconnected at the end and StreamBroken on a failure."""
     try:
         message = await stream.receive()
     except CloudlessError as error:

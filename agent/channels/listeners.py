@@ -49,6 +49,7 @@ def parse(tables: Iterable[str], *, inodes: set[str] | None) -> ReplicaListeners
 
 
 def _socket_inodes(roots: Sequence[int]) -> Iterator[str]:
+    """Yields the inodes of the sockets that these processes and their descendants have open."""
     for pid in process_trees.members(roots)[:_PROCESSES_MAX]:
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
             for entry in Path(f"/proc/{pid}/fd").iterdir():

@@ -82,6 +82,7 @@ async def _await_both_ends(upward: asyncio.Future[None], other_ended: asyncio.Ev
 
 
 async def _connect(replica_id: str, address: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    """Opens a TCP connection to the replica's port, or raises FailedPrecondition with the cause."""
     if not address:
         raise FailedPrecondition(
             f"replica {replica_id} has no address yet",

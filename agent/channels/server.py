@@ -410,6 +410,7 @@ def _no_container(replica_id: str, container: str, names: Sequence[str]) -> NotF
 
 
 async def _receive_chunks(stream: Stream) -> AsyncIterator[bytes]:
+    """Yields the bytes of each data frame until `data_end`, and raises on any other frame."""
     while True:
         message = await receive(stream)
         match message.WhichOneof("frame"):

@@ -152,6 +152,7 @@ class UsageSamples:
 
 
 def _set_rates(usage: pb.MeasuredUsage, now: Traffic, before: Traffic, elapsed_s: float) -> None:
+    """Sets the usage's received and sent bytes per second from two readings of the counters."""
     usage.received_bytes_per_s = round(_increase(now.received_bytes, before.received_bytes) / elapsed_s)
     usage.sent_bytes_per_s = round(_increase(now.sent_bytes, before.sent_bytes) / elapsed_s)
 

@@ -93,6 +93,7 @@ async def _import(data: Path, asked: pb.CopyOpen, stream: Stream, *, in_use: boo
             raise InvalidArgument("this agent does not know that step of an import", reason="UnknownAction")
 
     def state() -> pb.ImportState:
+        """Returns whether an import is in progress, its position, and whether the volume has files."""
         position = imports.progress(data).position
         return pb.ImportState(
             importing=imports.is_importing(data), position=position, has_files=not imports.is_empty(data)

@@ -57,6 +57,7 @@ class Sources:
         return await self._ask_fabric(request)
 
     async def _ask_fabric(self, request: pb.ReadReleaseRequest) -> pb.ReadReleaseResponse:
+        """Reads release data from the first coordinator that answers; raises Unavailable if none does."""
         import grpc
 
         if self._settings.exists():

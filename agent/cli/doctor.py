@@ -236,6 +236,7 @@ def _uses_system_containerd(config: AgentConfig) -> bool:
 
 
 def _why_no_containerd(address: str) -> str:
+    """Returns why containerd is unusable (no runc, or its socket is unreachable), or else ""."""
     if shutil.which("runc") is None:
         return "runc is not installed"
     try:

@@ -26,6 +26,7 @@ _TIMEOUT_S: Final = 60
 
 
 def containerd_features(config: AgentConfig) -> Sequence[Feature]:
+    """Probes the host for its container features, except those that only a running agent can tell."""
     from cloudless.agent.network.kernel.families import why_no_ipv6
     from cloudless.agent.runtime.containerd import host
     from cloudless.agent.runtime.containerd.image_store.images import this_platform

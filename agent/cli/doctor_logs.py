@@ -17,10 +17,12 @@ _TIMEOUT_S: Final = 10.0
 
 
 def log_push_findings(config: AgentConfig) -> Iterator[Diagnosis]:
+    """Sends an empty batch to each configured log server, and yields a diagnosis for each."""
     return (asyncio.run(_try_push(pusher)) for pusher in pushers(config.log_shipping, config.node_name))
 
 
 async def _try_push(pusher: Pusher) -> Diagnosis:
+    """Sends an empty batch, closes the pusher, and returns whether it is reachable as a diagnosis."""
     try:
         with contextlib.suppress(InvalidArgument):  # some servers refuse a batch without lines
             await pusher.send([], timeout_s=_TIMEOUT_S)

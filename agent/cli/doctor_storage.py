@@ -33,6 +33,7 @@ def storage_findings(config: AgentConfig) -> Iterator[Diagnosis]:
 
 
 def _check_certificate(config: AgentConfig) -> Iterator[Diagnosis]:
+    """Yields a problem if the configured S3 certificate and key cannot be loaded, and else nothing."""
     certificate, key = config.storage.s3_certificate_file, config.storage.s3_key_file
     if certificate.name:
         try:
@@ -43,6 +44,7 @@ def _check_certificate(config: AgentConfig) -> Iterator[Diagnosis]:
 
 
 def _check_ports(config: AgentConfig) -> Iterator[Diagnosis]:
+    """Yields a warning for each storage listener on record as having moved off a port that was taken."""
     used = listeners.remembered_ports(config.data_dir)
     for role, setting in (
         (listeners.CHUNKS, "storage.listen"),

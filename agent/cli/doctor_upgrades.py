@@ -15,6 +15,7 @@ from cloudless.release.staging import Staging
 
 
 def upgrade_findings(config: AgentConfig) -> Iterator[Diagnosis]:
+    """Yields the diagnoses of the agent's upgrade status, or a warning if that cannot be read."""
     try:
         allowed = terms_file.read_terms(config.owner, terms_file.terms_file(config)).allow_upgrades
     except (InvalidArgument, OSError):

@@ -30,6 +30,7 @@ def blocking(tables: Sequence[Ruleset], link: str, rules: Sequence[str]) -> Iter
 
 
 def main(rules: Sequence[str]) -> int:
+    """Prints the firewalls that block the ports, and returns 0, or 1 if it cannot find out."""
     try:
         widest_first = sorted(routes(System.here()), key=lambda route: route[1].prefixlen)
         sys.stdout.writelines(blocking(rulesets.read(), widest_first[0][0], rules))

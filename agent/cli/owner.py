@@ -155,6 +155,7 @@ def _flag(given: argparse.Namespace, name: str) -> str:
 
 
 def _set_terms(config: AgentConfig, given: argparse.Namespace) -> int:
+    """Writes the set and unset terms to the owner's file, prints the terms in effect, and returns 0."""
     path = terms_file.terms_file(config)
     stated = terms_file.stated_in(path)
     wanted = {leaf.path[0]: leaf for leaf in leaves(OwnerTermsConfig)}
@@ -225,6 +226,7 @@ def _pause(config: AgentConfig, given: argparse.Namespace) -> int:
 
 
 def _resume(config: AgentConfig, _given: argparse.Namespace) -> int:
+    """Deletes the pause file, waits for the agent to notice, prints its state, and returns 0."""
     path = terms_file.pause_file(config)
     was = path.exists()
     path.unlink(missing_ok=True)
@@ -295,6 +297,7 @@ def _show(config: AgentConfig, given: argparse.Namespace) -> int:
 
 
 def _as_json(terms: Terms) -> dict[str, object]:
+    """Returns the terms as a dictionary with camelCase keys."""
     return {
         "share": terms.share,
         "cpuMillis": terms.cpu_millis,
@@ -345,6 +348,7 @@ def _warnings(state: dict[str, object]) -> list[tuple[str, str]]:
 
 
 def _describe_terms(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
+    """Returns a (label, description) row for each of the owner's terms."""
     share = [f"{terms.share:.0%} of CPU and memory"]
     if terms.cpu_millis:
         share.append(f"at most {quantity.format_cpu(terms.cpu_millis)} CPUs")
@@ -403,6 +407,7 @@ def _describe_when_idle(config: AgentConfig, terms: Terms) -> str:
 
 
 def _describe_when_busy(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
+    """Returns the "busy host" row, or no row unless the agent has a host report file."""
     if config.host_report_file == Path():
         return []
     return [("busy host", "freezes batch work and takes no new work" if terms.yields_to_host else "continues")]
@@ -418,6 +423,7 @@ def _volumes(terms: Terms) -> str:
 
 
 def _describe_objects(terms: Terms) -> str:
+    """Returns a phrase for how much disk space the terms lend to the object store."""
     if not terms.allow_objects:
         return "no disk space"
     if terms.object_disk_bytes:
@@ -428,6 +434,7 @@ def _describe_objects(terms: Terms) -> str:
 
 
 def _describe_hours(config: AgentConfig, terms: Terms) -> str:
+    """Returns "always", or the hours with whether they are open now and until when."""
     if not terms.hours:
         return "always"
     zone: tzinfo | None = terms_file.zone_of(terms)
@@ -469,6 +476,7 @@ def _state(config: AgentConfig) -> dict[str, Any]:
 
 
 def _alive(pid: int) -> bool:
+    """Returns whether a process with this pid exists, even if it is another user's."""
     try:
         os.kill(pid, 0)
     except ProcessLookupError:

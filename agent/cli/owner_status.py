@@ -74,12 +74,14 @@ def tables(ledger: Ledger, *, now_ms: int, agent_running: bool) -> str:
 
 
 def _table(header: tuple[str, ...], rows: Sequence[tuple[str, ...]]) -> str:
+    """Returns the header and rows as aligned text, or "" if there are no rows."""
     widths = [max(map(len, column)) for column in zip(header, *rows, strict=True)]
     lines = ("  ".join(map(str.ljust, row, widths)).rstrip() + "\n" for row in (header, *rows))
     return "".join(lines) if rows else ""
 
 
 def _duration(ms: int) -> str:
+    """Formats milliseconds in one unit: seconds, minutes from two minutes on, or decimal hours."""
     return (
         f"{ms / 3_600_000:.1f} h" if ms >= 3_600_000 else f"{ms // 60_000} min" if ms >= 120_000 else f"{ms // 1000} s"
     )

@@ -73,6 +73,7 @@ def _fetch_engine(settings: Path) -> None:
 
 
 def _delegated_controllers(config: AgentConfig) -> frozenset[str]:
+    """Returns the controllers of the replicas' cgroup in the rootless scope; empty if there is none."""
     namespaces = Namespaces(config.data_dir)
     scope = delegation.scope_of(namespaces.holder() or 0, namespaces.name)
     return delegation.controllers(f"{scope}/{config.runtime.cgroup_prefix}") or frozenset()

@@ -325,6 +325,7 @@ def _cause(track: ContainerTrack, spec: WorkloadSpec | None, reason: str) -> str
 
 
 def _missing_capability_hint(capability: str) -> str:
+    """Returns advice to add the capability, or "" if none is named."""
     if not capability:
         return ""
     return (

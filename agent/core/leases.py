@@ -68,6 +68,7 @@ def rebooted(saved: TimePoint | None, *, boot_id: str) -> bool:
 
 
 def is_of_earlier_boot(lease: Lease, time: TimePoint) -> bool:
+    """Returns whether the lease was issued no later than this boot began, by the trusted time."""
     return lease.issued_at_ms <= time.trusted_ms - time.boottime_ms
 
 

@@ -347,6 +347,7 @@ def reported(stated: Terms | None, verdict: Verdict) -> OwnerTerms:
 
 
 def _battery_low(stated: Terms | None, now: DeviceConditions, *, before: bool) -> bool:
+    """Returns whether the battery is below its floor, or below the resume level if it was low before."""
     if now.power_source == "mains":
         return False
     if stated is None or now.battery_percent < 0:

@@ -246,6 +246,7 @@ def _watch(before: ConditionState, measure: Measure, *, now_ms: int, waits: bool
 
 
 def _memory(reading: Reading, limits: Limits) -> Measure:
+    """Returns whether memory is short or stalled, whether it has recovered, and a description."""
     threshold = automatic(limits.memory_bytes, of=reading.memory_bytes, at_most=100 * 2**20)
     available = reading.memory_available_bytes
     stalled = (
@@ -279,6 +280,7 @@ def disk(reading: Reading, limits: Limits) -> Measure:
 
 
 def _battery(reading: Reading, limits: Limits) -> Measure:
+    """Returns whether the battery is too low for new work, whether it has recovered, and the detail."""
     floor = limits.battery_floor_percent
     threshold = min(100, floor + limits.battery_percent)
     if not floor or reading.on_mains:

@@ -55,6 +55,7 @@ class ContainerProbes:
     health_check: HealthCheck | None = None  # has all fields set; `readiness` tracks its results
 
     def track(self, kind: ProbeKind) -> ProbeTrack | None:
+        """Returns the state of the probe or post-start hook of this kind, or None if it has none."""
         return {
             ProbeKind.STARTUP: self.startup,
             ProbeKind.LIVENESS: self.liveness,
@@ -64,6 +65,7 @@ class ContainerProbes:
 
 
 def probe_of(container: Container, kind: ProbeKind) -> Probe | None:
+    """Returns the container's startup, liveness or readiness probe; None if unset or another kind."""
     return {
         ProbeKind.STARTUP: container.startup_probe,
         ProbeKind.LIVENESS: container.liveness_probe,

@@ -177,6 +177,7 @@ def _operation_failed(state: ReplicaState, event: m.OperationFailed, *, now: Mom
 
 
 def _stop_again_later(track: ContainerTrack, *, now: Moment) -> ContainerTrack:
+    """Returns the track with one more failure, not busy, and a backoff before its next stop attempt."""
     failures = track.start_failures + 1
     wait = backoff.delay_ms(_OPERATION_DELAYS, failures=failures, jitter=now.jitter)
     return replace(track, busy=False, start_failures=failures, retry_at_ms=now.monotonic_ms + wait)
@@ -215,6 +216,7 @@ def note_failure(state: ReplicaState) -> ReplicaState:
 
 
 def delays_of(state: ReplicaState) -> backoff.Delays:
+    """Returns the restart backoff delays of the replica's spec, or the defaults without an assignment."""
     return backoff.from_spec(state.assignment.spec.restart_policy.backoff) if state.assignment else backoff.DEFAULT
 
 
@@ -256,8 +258,10 @@ def is_frozen(state: ReplicaState) -> bool:
 
 
 def is_evicted(state: ReplicaState) -> bool:
+    """Returns whether any of the replica's containers has an eviction reason."""
     return any(track.evicted_reason for track in state.containers)
 
 
 def any_busy(state: ReplicaState) -> bool:
+    """Returns whether any of the replica's containers has an operation in progress."""
     return any(track.busy for track in state.containers)

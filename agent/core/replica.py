@@ -143,6 +143,7 @@ def _stops_later(state: ReplicaState, track: ContainerTrack) -> bool:
 
 
 def _decide(state: ReplicaState, *, now: Moment) -> tuple[ReplicaState, list[Effect]]:
+    """Returns the next state and effects: observe, stop, prepare the sandbox, run, or nothing."""
     if state.sandbox is SandboxStage.GONE:
         return state, []
     if state.observing:
@@ -224,6 +225,7 @@ def _probe_effects(state: ReplicaState, track: ContainerTrack, due: Iterable[pro
 
 
 def _decide_stop(state: ReplicaState, *, now: Moment) -> tuple[ReplicaState, list[Effect]]:
+    """Marks a stopping replica without a sandbox as gone, or returns the effects that clear it away."""
     if state.sandbox is SandboxStage.ABSENT and not any_busy(state):
         return replace(state, sandbox=SandboxStage.GONE), []
     if state.sandbox is not SandboxStage.PRESENT:
@@ -244,6 +246,7 @@ def _clear(state: ReplicaState, cause: str, *, now: Moment) -> tuple[ReplicaStat
 
 
 def _stop_running(state: ReplicaState, cause: str, *, now: Moment) -> tuple[ReplicaState, list[Effect]]:
+    """Returns the new state and the effects that stop the running containers whose turn has come."""
     effects: list[Effect] = []
     for track in state.containers:
         if track.busy or track.stage not in (Stage.RUNNING, Stage.STOPPING) or now.monotonic_ms < track.retry_at_ms:

@@ -14,6 +14,7 @@ from cloudless.core.translated.image_volumes import REQUESTED
 
 
 def phase_of(state: ReplicaState) -> ReplicaPhase:
+    """Returns the replica's phase, derived from its sandbox, its containers and their readiness."""
     tracks = state.containers
     if state.stopping:
         return ReplicaPhase.STOPPING

@@ -80,6 +80,7 @@ def memory_limit(system: System) -> tuple[int, str]:
 
 
 def pids_max(system: System) -> int:
+    """Returns the lowest of the kernel's `pid_max` and the pids limits of this process's cgroups."""
     found = system.number("/proc/sys/kernel/pid_max") or 32_768
     for group in _own_groups(system, "pids"):
         found = min(found, system.number(f"{group}/pids.max") or found)
@@ -106,6 +107,7 @@ def storage_free(system: System, data_dir: Path) -> int:
 
 
 def storage_used(stat: os.statvfs_result) -> int:
+    """Returns the bytes in use on the whole file system."""
     return (stat.f_blocks - stat.f_bfree) * stat.f_frsize
 
 

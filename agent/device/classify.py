@@ -67,6 +67,7 @@ def is_personal_guest(system: System) -> bool:
 
 
 def is_virtual(system: System) -> bool:
+    """Returns whether DMI, the hypervisor files or the CPU's flags show a virtual machine."""
     if any(word in _dmi(system) for word in _VIRTUAL):
         return True
     if system.read("/sys/hypervisor/type") or "dummy-virt" in system.read("/proc/device-tree/compatible"):

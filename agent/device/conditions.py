@@ -21,6 +21,7 @@ class Conditions:
     reports. A link of unknown kind counts as metered."""
 
     def __init__(self, system: System, clock: Clock, *, host_report_file: Path = Path()) -> None:
+        """Detects the device's kind and uplink, and takes the first reading of power and metering."""
         self.system = system
         self._clock = clock
         self.host = HostReports(host_report_file) if host_report_file != Path() else None
@@ -68,6 +69,7 @@ class Conditions:
             self.metered = self._is_cellular is not False
 
     def _read_power(self) -> power.Power:
+        """Reads the power state, remembering whether the device has ever shown a battery."""
         self._had_battery = self._had_battery or bool(power.batteries(self.system))
         return power.read(self.system, had_battery=self._had_battery)
 

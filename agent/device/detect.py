@@ -43,11 +43,13 @@ def gpus(system: System) -> int:
 
 
 def _power(system: System) -> power.Power:
+    """Returns the power state from Termux if it answers, and otherwise from the system's files."""
     program = power.termux_program(system)
     return (power.ask_termux(program) if program else None) or power.read(system)
 
 
 def class_of(config: AgentConfig, system: System) -> DeviceClass:
+    """Returns the configured device class, or else a laptop for a guest, or else the detected one."""
     if not config.device_class:
         return DeviceClass.LAPTOP if config.host_report_file != Path() else classify.device_class(system)
     try:

@@ -57,6 +57,7 @@ def _cgroups(system: System) -> list[Feature]:
 
 
 def _capabilities(system: System) -> list[Feature]:
+    """Returns a feature for each relevant capability, with whether this process has it in effect."""
     lines = dict(line.split(":", 1) for line in system.read("/proc/self/status").splitlines() if ":" in line)
     effective = int(lines.get("CapEff", "0").strip(), 16)
     return [
@@ -81,6 +82,7 @@ def consent(*, allow_privileged: bool) -> Feature:
 
 
 def device_features(system: System) -> tuple[Feature, ...]:
+    """Returns the probed, module, cgroup, capability and device features, present or not."""
     found = _probed(system) + _modules(system) + _cgroups(system) + _capabilities(system) + _devices(system)
     return tuple(found)
 

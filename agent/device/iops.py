@@ -23,6 +23,7 @@ _CLASSES = ((100, "low"), (500, "medium"), (3000, "high"))
 
 
 def classify(iops: float) -> str:
+    """Returns the name of the storage class for the IOPS, which is "premium" above all limits."""
     return next((name for limit, name in _CLASSES if iops < limit), "premium")
 
 

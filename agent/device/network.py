@@ -128,6 +128,7 @@ def uplink(system: System) -> tuple[str, bool | None]:
 
 
 def networkmanager_program() -> str:
+    """Returns the path of `nmcli`, or "" if it is not installed."""
     return shutil.which("nmcli") or ""
 
 

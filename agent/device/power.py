@@ -47,6 +47,7 @@ def batteries(system: System) -> list[str]:
 
 
 def _percent(system: System, path: str) -> int | None:
+    """Returns the battery's charge in percent from its capacity, energy or charge files, or None."""
     capacity = system.number(f"{path}/capacity")
     if capacity is not None:
         return capacity

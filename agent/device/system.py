@@ -99,6 +99,7 @@ class System:
 
 
 def _usable_cpus() -> int:
+    """Returns the number of CPUs that this process may run on, or else that of all CPUs."""
     try:
         return len(os.sched_getaffinity(0))
     except (AttributeError, OSError):  # the system lacks the call, or denies it

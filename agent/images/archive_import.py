@@ -45,6 +45,7 @@ async def receive_archive(data: AsyncIterator[bytes], spool: Path) -> AsyncItera
 
 
 def _make_file(spool: Path) -> tuple[int, Path]:
+    """Creates the spool and a temporary `.tar` file in it, and returns its descriptor and path."""
     spool.mkdir(mode=0o700, parents=True, exist_ok=True)
     descriptor, name = tempfile.mkstemp(prefix="import-", suffix=".tar", dir=spool)
     return descriptor, Path(name)

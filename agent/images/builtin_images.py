@@ -106,6 +106,7 @@ _CONFIG: Final = {
 
 @functools.cache
 def why_unavailable(program: Program) -> str:
+    """Returns why this installation cannot assemble the program's image, or "" if it can."""
     if os.path.realpath("/bin") == "/system/bin":
         return "Android's programs do not run in an image"
     if shutil.which("ldd") is None:
@@ -264,6 +265,7 @@ def _shared_libraries(objects: Sequence[Path], more: Sequence[str]) -> dict[str,
 
 
 def _write_layer(file: IO[bytes], files: Mapping[str, Path], *, for_scripts: bool) -> None:
+    """Writes an uncompressed tar of the files, their directories, fixed texts and any script links."""
     directories = {str(parent) for name in (*files, *_TEXTS) for parent in Path(name).parents[:-1]}
     with tarfile.open(fileobj=file, mode="w", format=tarfile.GNU_FORMAT) as layer:
         for name in sorted(directories):
@@ -320,6 +322,7 @@ def _add_text(archive: tarfile.TarFile, name: str, text: str) -> None:
 
 
 def _entry(name: str, *, size: int = 0, mtime: int = 0, kind: bytes | None = None) -> tarfile.TarInfo:
+    """Returns a tar header with mode 0755, by default of a regular file."""
     entry = tarfile.TarInfo(name)
     entry.size, entry.mtime, entry.type, entry.mode = size, mtime, kind or tarfile.REGTYPE, 0o755
     return entry

@@ -80,12 +80,14 @@ def parse_config(data: bytes) -> ImageManifest:
 
 
 def check_digest(value: object) -> str:
+    """Returns the value if it is a well-formed sha256 digest, and otherwise raises BadDocument."""
     if not isinstance(value, str) or not _DIGEST.fullmatch(value):
         raise BadDocument("a digest is not sha256")
     return value
 
 
 def check_descriptor(value: object) -> Mapping[str, Any]:
+    """Returns the descriptor if its digest, size and media type are well-formed, or raises BadDocument."""
     if not isinstance(value, dict):
         raise BadDocument("a descriptor is missing")
     check_digest(value.get("digest"))
@@ -131,6 +133,7 @@ def _variant_rank(variant: str, platform: Platform) -> int | None:
 
 
 def _arm_version(variant: str) -> int:
+    """Returns the number in an ARM variant such as `v7`, or 99 if it has none."""
     digits = variant.removeprefix("v")
     return int(digits) if digits.isascii() and digits.isdigit() and len(digits) < 3 else 99
 

@@ -25,6 +25,7 @@ class KnowsOrigins(Protocol):
 
 
 async def was_pulled(runtime: object, reference: str) -> bool:
+    """Returns whether the runtime tracks images' origins and reports this one as pulled."""
     return isinstance(runtime, KnowsOrigins) and await runtime.was_pulled(reference)
 
 

@@ -236,6 +236,7 @@ class Pulls:
         return self._credentials_changed is not None and await self._credentials_changed(reference)
 
     def _result(self, flight: _RunningPull) -> Image:
+        """Returns the finished pull's image, or raises its error, as a copy if it is a CloudlessError."""
         error = flight.error()
         if isinstance(error, CloudlessError):
             raise error.copy()
@@ -266,6 +267,7 @@ class Pulls:
             self._failed[reference] = _Failed(error, times, self._now_s() + pause_s, self._now_s() + short_s)
 
     async def _run(self, reference: Reference, progress: Progress) -> Image:
+        """Waits for a free slot, pulls the image, and records the outcome in the metrics and the log."""
         progress.step = "Waiting for other pulls"
         async with self._slots:
             progress.step = "Contacting the registry"

@@ -41,5 +41,6 @@ def check_config(config: Mapping[str, object], platform: Platform, *, name: str)
 
 
 def _platform_name(platform: Mapping[str, object]) -> str:
+    """Returns the platform as `os/architecture/variant`, cut to 64 characters."""
     parts = [str(platform.get(key, "")) for key in ("os", "architecture", "variant")]
     return "/".join(part for part in parts if part)[:64]

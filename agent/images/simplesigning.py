@@ -48,6 +48,7 @@ class Claim:
 
 
 def tag_of(digest: str) -> str:
+    """Returns the tag under which cosign stores the digest's signatures: `sha256-HEX.sig`."""
     return digest.replace(":", "-") + ".sig"
 
 
@@ -120,6 +121,7 @@ def _why_other_image(payload: bytes, reference: Reference, digest: str) -> str:
 
 
 def encode(signatures: Sequence[Signed]) -> bytes:
+    """Returns a limited number of the signatures as JSON, with Base64 payloads and signatures."""
     listed = [
         {"payload": base64.b64encode(signed.payload).decode(), "signature": base64.b64encode(signed.signature).decode()}
         for signed in signatures[:SIGNATURES_MAX]
@@ -142,6 +144,7 @@ def decode(data: bytes) -> tuple[Signed, ...]:
 
 
 def _base64(text: object, bytes_max: int) -> bytes:
+    """Decodes Base64 text, and raises BadDocument if it is missing, too long or invalid."""
     if not isinstance(text, str) or len(text) > 4 * (bytes_max // 3 + 1):
         raise BadDocument("a signature is missing, or too long")
     try:

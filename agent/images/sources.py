@@ -112,6 +112,7 @@ class LayerSources:
     progress: Progress
 
     def __post_init__(self) -> None:
+        """Queues the layer's sources in order; an imported image comes only from other nodes."""
         self._refused: CloudlessError | None = None  # the registry's own error
         self._asked_nodes = False
         self._transfer = Transfer(

@@ -26,5 +26,6 @@ def this_platform() -> Platform:
 
 
 def platform_of_machine(machine: str) -> Platform:
+    """Returns the Linux OCI platform for a machine name; an unknown name becomes the architecture."""
     architecture, variant = _PLATFORMS.get(machine, (machine, ""))
     return Platform(architecture, "linux", variant)

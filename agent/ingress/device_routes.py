@@ -12,10 +12,12 @@ if TYPE_CHECKING:
 
 
 def addresses_for(devices: Devices, route: Route) -> tuple[str, ...]:
+    """Returns the sorted addresses of the devices that may use the route."""
     return tuple(sorted(address for address, device in devices.by_address.items() if _may_use(device, route)))
 
 
 def _may_use(device: Device, route: Route) -> bool:
+    """Returns whether the device reaches the route's service or ingress, or its host's login paths."""
     if device.reaches(route.namespace, route.service) or f"{route.namespace}/{route.ingress}" in device.ingresses:
         return True
     return not route.service and route.path in (CALLBACK_PATH, LOGOUT_PATH) and route.host in device.hosts

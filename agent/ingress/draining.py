@@ -42,6 +42,7 @@ class DrainingProcesses:
         return list(self._connections.values())
 
     async def run(self) -> None:
+        """Polls the replaced processes at a rate that limits CPU use, and releases all when cancelled."""
         try:
             while await self._added.wait():
                 self._added.clear()
@@ -55,6 +56,7 @@ class DrainingProcesses:
                 self._release(*self._connections.popitem())
 
     async def _poll(self) -> None:
+        """Reads each replaced process's counters once, and releases those that are done or fail."""
         for pid, connection in list(self._connections.items()):
             with contextlib.suppress(OSError):
                 if await self._read(pid, connection):

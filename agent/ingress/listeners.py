@@ -53,6 +53,7 @@ def listener(address: str, advertise: tuple[str, ...], *, last_port: int) -> Lis
 
 
 def _free_port(host: str) -> int:
+    """Returns a TCP port that is free on the host address now, without reserving it."""
     with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
         probe.bind((host, 0))
         return int(probe.getsockname()[1])

@@ -242,6 +242,7 @@ class IngressNode:
         return True
 
     def _endpoints(self, routing: Routing) -> dict[str, Endpoints]:
+        """Returns the endpoints of each route and checker, and remembers the services that they came from."""
         context = self._context
         distance = distance_from(context.node_id, context.catalogue.nodes)
         services = context.services()
@@ -285,6 +286,7 @@ class IngressNode:
         return any(ip in _network(cidr) for cidr in catalogue.networks())
 
     async def _copy_access_log(self) -> None:
+        """Copies the proxy's access log from memory to disk at intervals, ignoring OS errors."""
         while True:
             with contextlib.suppress(OSError):
                 if (root := memory.find(self._directory)) is not None:

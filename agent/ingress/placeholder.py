@@ -30,6 +30,7 @@ def with_placeholder(routing: Routing, directory: Path) -> Routing:
 
 
 def _needs_https(route: Route) -> bool:
+    """Returns whether the route redirects to HTTPS, or does not accept plain HTTP."""
     redirects = (step.redirect for step in route.middlewares if step.redirect is not None)
     return (
         route.redirect_to_https

@@ -174,6 +174,7 @@ class Proxy:
             return fits
 
     async def refresh_metrics(self) -> None:
+        """Reads the current HAProxy process's counters into the metrics, and ignores a failure."""
         async with self._switching:
             with contextlib.suppress(OSError):
                 if (current := self.generation) is not None:
@@ -331,17 +332,20 @@ class Proxy:
         return ""
 
     def _record_serving(self, routing: Routing, setup: config.Setup, endpoints: Mapping[str, Endpoints]) -> None:
+        """Remembers the routing, listeners, backends and endpoints that the proxy now serves."""
         self.serving, self.listeners = routing, setup.listeners
         self._backends = {route.id: route.backend for route in routing.routes if not (route.closed or route.console)}
         self._backends |= {checker.backend: checker.backend for checker in routing.checkers}
         self._steered = {name: endpoints[route] for route, name in self._backends.items() if route in endpoints}
 
     def _start_counting(self, generation: Generation, routing: Routing, *, adopted: bool) -> None:
+        """Registers a new or adopted HAProxy process with the route metrics and the request counts."""
         self.metrics.started(generation.pid, routing.routes)
         self._requests.started(generation.pid, routing.routes, adopted=adopted)
 
 
 def _digest(routing: Routing, setup: config.Setup) -> str:
+    """Returns a hash of the configuration files without endpoints, and of the routes' monitors."""
     exempt = [repr(route.monitors) for route in routing.routes]  # only the files of a service that may sleep have them
     return hashlib.sha256(json.dumps([config.files(routing, {}, setup), exempt], sort_keys=True).encode()).hexdigest()
 
@@ -357,6 +361,7 @@ def _remove_old_generations(root: Path, earlier: Sequence[Path]) -> None:
 
 
 def _open_files(pid: int) -> int:
+    """Returns the number of the process's open descriptors, or 0 if they cannot be listed."""
     try:
         return len(os.listdir(f"/proc/{pid}/fd"))
     except OSError:
@@ -392,6 +397,7 @@ def _is_about_ports(failure: str) -> bool:
 
 
 def _error(failure: str) -> FailedPrecondition:
+    """Returns a PortTaken or ProxyFailed error for HAProxy's message about a failed start."""
     if not _is_about_ports(failure):
         return FailedPrecondition(f"HAProxy failed to start: {failure}"[:400], reason="ProxyFailed")
     cause = failure[failure.index("cannot bind") :]

@@ -23,6 +23,7 @@ class _Process:
     in_flight: Counter[tuple[str, str]] = field(default_factory=Counter)
 
     def count_in_flight(self, stats: Iterable[dict[str, str]]) -> None:
+        """Replaces the per-service counts of requests in progress with those in the backends' rows."""
         self.in_flight.clear()
         for row in stats:
             if row["svname"] == _BACKEND and (service := self.services.get(row["pxname"])) is not None:

@@ -22,6 +22,7 @@ def literal(text: str) -> str:
 
 
 def text_acl(name: str, sample: str, texts: Iterable[str]) -> Iterator[str]:
+    """Yields one ACL line per text that matches the sample exactly, by zero length for an empty one."""
     for text in texts:
         yield f"acl {name} {sample} -m {f'str -- {word(text)}' if text else 'len 0'}"
 
@@ -38,6 +39,7 @@ def network_acl(name: str, sample: str, networks: Iterable[str | IPv4Network | I
 
 
 def matches(sample: str, pattern: Pattern) -> str:
+    """Returns an inline HAProxy condition that searches the sample for the pattern."""
     return f"{{ {sample} -m reg {word(pattern.search)} }}"
 
 

@@ -47,6 +47,7 @@ class LogChunk:
         return cost_of(self.data)
 
     def lines(self) -> Iterator[LogLine]:
+        """Yields each complete line with its end position, and times that are one nanosecond apart."""
         position = self.position - len(self.data)  # a line that masking has changed is a chunk of its own
         for time_ns, text in enumerate(self.data.split(b"\n")[:-1], self.time_ns):
             position += len(text) + 1
@@ -54,4 +55,5 @@ class LogChunk:
 
 
 def cost_of(data: bytes) -> int:
+    """Returns the data's length plus a fixed overhead for each line."""
     return len(data) + LINE_COST_BYTES * data.count(b"\n")

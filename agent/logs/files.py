@@ -27,10 +27,12 @@ INDEX_ENTRY: Final = struct.Struct("<qq")  # size of the log in bytes, wall cloc
 
 
 def rotated(path: Path) -> Path:
+    """Returns the path of the log's rotated file, which ends in `.1`."""
     return path.with_name(path.name + ".1")
 
 
 def index_of(path: Path) -> Path:
+    """Returns the path of the log's index file, which ends in `.idx`."""
     return path.with_name(path.name + ".idx")
 
 

@@ -70,6 +70,7 @@ class LogFollower:
     buffer_bytes: int
 
     def __post_init__(self) -> None:
+        """Reopens the outboxes that are in the directory, and loads the saved read positions."""
         self._outboxes: dict[str, Outbox] = {}
         self._opened = asyncio.Event()
         self._positions: dict[str, Position] = {}  # by the log's path

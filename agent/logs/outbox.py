@@ -61,6 +61,7 @@ class Outbox:
     left."""
 
     def __init__(self, directory: Path, *, bytes_max: int) -> None:
+        """Loads the list of segments that are stored in the directory, to deliver them first."""
         self.name = directory.name
         self.failure = ""  # why the last delivery failed; empty after a success
         self._directory = directory

@@ -159,6 +159,7 @@ class Pusher:
 
 
 def pushers(config: LogShippingConfig, node: str) -> list[Pusher]:
+    """Returns a Pusher for each of Loki and OTLP whose URL is configured."""
     settings = ((LOKI, config.loki_url, config.loki_headers_file), (OTLP, config.otlp_url, config.otlp_headers_file))
     return [
         Pusher(protocol, url, headers_file=headers_file, ca_file=config.ca_file, node=node)

@@ -40,6 +40,7 @@ class WatchedLog:
     changed: asyncio.Event = field(default_factory=asyncio.Event)  # set at the next change, then replaced
 
     def notify(self) -> None:
+        """Wakes the current waiters, and replaces the event with a new one."""
         changed, self.changed = self.changed, asyncio.Event()
         changed.set()
 
@@ -171,6 +172,7 @@ def _last_size(index: Path) -> int:
 
 
 def _rotate(held: WatchedLog, max_bytes: int) -> None:
+    """Rotates the log file and resets its size counters; a missing file is ignored, and errors logged."""
     try:
         held.flooding = rotate(held.path, max_bytes=max_bytes, flooding=held.flooding)
     except FileNotFoundError:

@@ -59,6 +59,7 @@ def gateway(network: IPv4Network) -> IPv4Interface:
 
 
 def capacity(network: IPv4Network) -> int:
+    """Returns how many replica addresses the subnet has, without reserved and broadcast addresses."""
     return network.num_addresses - _RESERVED - 1
 
 

@@ -465,6 +465,7 @@ class ReplicaNetworks:
         return removed
 
     def _remove_bridge(self) -> None:
+        """Deletes the bridge, if it exists, and the networks' directory, if it is empty."""
         with Netlink() as kernel:
             link = kernel.link(self.bridge)
             if link is not None and link.kind == "bridge":

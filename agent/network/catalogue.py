@@ -124,6 +124,7 @@ class CatalogueCache:
         return Policies(tuple(self.policies.values()), members)
 
     def apps(self) -> AppReplicas:
+        """Returns the index of apps' replicas, which is built on first use and then cached."""
         if self._apps is None:
             members = (member for node in self.nodes.values() for member in node.members)
             self._apps = AppReplicas(self.services.values(), members)

@@ -127,6 +127,7 @@ def denied(bridge: str, families: Iterable[Family] = (IPV4,)) -> dict[Denial, in
 
 
 def _nft_list(*words: str) -> list[dict[str, Any]]:
+    """Runs `nft -j list` with the words, and returns the parsed objects."""
     command = ["nft", "-j", "list", *words]
     done = subprocess.run(command, capture_output=True, text=True, timeout=_TIMEOUT_S, check=True)
     found: list[dict[str, Any]] = json.loads(done.stdout)["nftables"]

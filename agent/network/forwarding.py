@@ -40,6 +40,7 @@ def enable_ipv6(settings: Path = _SETTINGS) -> None:
 
 
 def _switch_on(setting: Path) -> None:
+    """Writes 1 to the kernel setting and logs that, if the setting is 0."""
     if setting.read_text().strip() == "0":
         setting.write_text("1")
         log.info("network.forwarding_enabled", setting=str(setting))

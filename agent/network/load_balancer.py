@@ -56,6 +56,7 @@ def stale_flows(
             entered.setdefault(backend.node_port, set()).update(IPv4Address(target) for target, _ in backend.targets)
 
     def is_stale(flow: Flow) -> bool:
+        """Returns whether a tracked flow to a virtual IP or node port does not go to a current endpoint."""
         address, port = flow.sent_to
         if address in network:
             return flow.answered_from not in leads.get(flow.sent_to, leads.get((address, 0), ()))
@@ -190,6 +191,7 @@ def _changes(name: str, family: Family, before: Mapping[Key, Backends], after: M
 
 
 def _chain(key: Key) -> str:
+    """Returns the name of the nftables chain for an address, protocol and port."""
     address, protocol, port = key
     return f"{protocol}_{address.replace('.', '_').replace(':', '-')}_{port}"
 

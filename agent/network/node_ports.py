@@ -99,6 +99,7 @@ class NodePorts:
         return self._report
 
     def close(self) -> None:
+        """Closes the sockets that reserve the node ports, and forgets them."""
         for held in self._held.values():
             held.close()
         self._held.clear()

@@ -129,6 +129,7 @@ class _Compiler:
     """Builds a chain for each policy and direction, and one for each combination of policies that a replica has."""
 
     def __init__(self, known: Policies, topology: Topology, family: Family) -> None:
+        """Indexes the policies and replicas by namespace; a local replica wins a reused address."""
         self.chains: dict[str, tuple[str, ...]] = {}
         self.sets: dict[str, tuple[str, frozenset[str]]] = {}
         self._topology, self._family = topology, family

@@ -80,6 +80,7 @@ def _addresses(*, bridges: bool) -> Iterator[str]:
 
 
 def _bind(protocol: str, port: int, address: str) -> socket.socket:
+    """Returns a socket bound to the port, on all addresses of both families if `address` is empty."""
     bound = address or ("::" if has_ipv6() else "0.0.0.0")  # noqa: S104
     family = socket.AF_INET6 if ":" in bound else socket.AF_INET
     held = socket.socket(family, _SOCKETS[protocol] | socket.SOCK_CLOEXEC)

@@ -156,6 +156,7 @@ class ServiceNetwork:
             log.warning("resolver.missing", reason=error.reason, cause=error.message, remedy=error.remedy)
 
     async def close(self) -> None:
+        """Closes the entrances and the DNS resolver, and leaves the nftables rules in place."""
         self.entrances.close()
         await self.resolver.close()
 
@@ -331,6 +332,7 @@ class ServiceNetwork:
         )
 
     def _update_dns(self, seen: Mapping[tuple[str, str], CatalogueService]) -> None:
+        """Replaces the services that the resolver sees, and renews its names."""
         self.seen.clear()
         self.seen.update(seen)
         network = IPv4Network(self.catalogue.network) if self.catalogue.network else None

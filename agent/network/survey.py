@@ -20,6 +20,7 @@ _COMPLETE: Final = 0x2  # ATF_COM
 
 
 def name_servers() -> list[str]:
+    """Returns the name servers in all of the host's resolver files, including any duplicates."""
     return [server for path in _RESOLVERS for server in nameservers(_read(path))]
 
 
@@ -61,6 +62,7 @@ def _addresses(texts: Iterable[str]) -> Iterator[IPv4Address]:
 
 
 def _read(path: Path) -> str:
+    """Returns the file's text, or "" if it cannot be read."""
     try:
         return path.read_text(errors="replace")
     except OSError:

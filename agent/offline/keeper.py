@@ -232,6 +232,7 @@ class Keeper:
             self._revisions[use] = revision
 
     async def _read_entry(self, entry: str) -> bytes | None:
+        """Returns a decrypted entry; None if it is absent, the store is disabled, or reading fails."""
         if self._why_disabled():
             return None
         try:
@@ -258,6 +259,7 @@ class Keeper:
                 await run_to_completion(asyncio.to_thread(self._store.create))
 
     async def _remove_unused_entries(self) -> None:
+        """Deletes all stored entries except those in use and, unless it is disabled, the ingress table."""
         async with self._lock:  # a secret that is being sealed belongs to a replica in `uses`
             uses = set(self.uses())
             self._revisions = {use: revision for use, revision in self._revisions.items() if use in uses}
@@ -265,6 +267,7 @@ class Keeper:
             await run_to_completion(asyncio.to_thread(self._store.retain, [*ingress, *(use.entry for use in uses)]))
 
     async def _erase_store(self) -> None:
+        """Forgets the in-memory state of the store, and erases the store on disk if it exists."""
         self._forget()
         if self.directory.exists():
             await self._call(self._store.erase)

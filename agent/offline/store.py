@@ -77,6 +77,7 @@ class SealedStore:
             raise
 
     def remove(self, name: str) -> None:
+        """Deletes the entry's file, if there is one, and syncs the directory."""
         (self._directory / _file(name)).unlink(missing_ok=True)
         sync_directory(self._directory)
 
@@ -99,6 +100,7 @@ class SealedStore:
         return self.kind == systemd_creds.TPM
 
     def _save_sealed_key(self, key: bytes, kind: str) -> None:
+        """Seals the key with systemd-creds, writes it to the key file, and makes it the current key."""
         self._write(KEY_FILE, kind.encode() + b"\n" + systemd_creds.seal(key, kind))
         self._key, self.kind = key, kind
 

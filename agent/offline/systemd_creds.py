@@ -41,6 +41,7 @@ def unseal(sealed: bytes) -> bytes:
 
 
 def _run_systemd_creds(*arguments: str, data: bytes) -> bytes:
+    """Pipes the data through `systemd-creds` and returns its output; any failure raises OSError."""
     # Without this, a service's child logs to the journal, and the cause of a failure is lost here.
     environment = {**os.environ, "SYSTEMD_LOG_TARGET": "console"}
     command = ["systemd-creds", _NAME, *arguments, "-", "-"]

@@ -46,6 +46,7 @@ class Tun:
     `FastPath` expects. Raises FailedPrecondition(reason="TunUnavailable")."""
 
     def __init__(self, name: str, *, mtu: int, offload: bool = False, descriptors: Descriptors | None = None) -> None:
+        """Creates the TUN device or reuses its kept descriptor, sets its MTU, and brings it up."""
         self.name = name
         self._head = bytes(_OFFLOAD_BYTES) if offload else b""
         self._mtu = mtu
@@ -119,6 +120,7 @@ class Tun:
 
 
 def _create(name: str, *, offload: bool) -> int:
+    """Opens a non-blocking TUN device of this name, with offload if asked, and returns its descriptor."""
     file = os.open(DEVICE, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC)
     try:
         kind = _IFF_TUN | _IFF_NO_PI | (_IFF_VNET_HDR if offload else 0)

@@ -143,6 +143,7 @@ def line_bytes(endpoint: Endpoint) -> int:
 
 
 def _ip_forwarding_enabled() -> bool:
+    """Returns whether the kernel forwards IP packets, or True if the setting cannot be read."""
     try:
         return _FORWARD.read_text().strip() != "0"
     except OSError:

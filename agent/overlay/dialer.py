@@ -52,6 +52,7 @@ class Dialer:
         neighbour.calling = asyncio.get_running_loop().call_later(delay_s, self._request_dial_back, neighbour)
 
     def _request_dial_back(self, neighbour: PeerState) -> None:
+        """Joins the relays, and asks the peer through a coordinator to dial this node."""
         self.outside.join()
         self.call(neighbour.peer.node_id)
 
@@ -103,6 +104,7 @@ class Dialer:
             self.dial(neighbour, now, only_directly=True)
 
     def _stop_attempts(self, neighbour: PeerState, attempts: Sequence[Session]) -> None:
+        """Closes these connection attempts, and removes them from the multiplexer and the peer."""
         for attempt in list(attempts):
             self.wire.end(attempt, "no longer needed")
             self.wire.forget(attempt)
@@ -141,6 +143,7 @@ class Dialer:
         neighbour.trying = asyncio.get_running_loop().call_later(delay_s, self._try_next, neighbour)
 
     def _attempt(self, neighbour: PeerState, path: Path, now: float) -> None:
+        """Starts a QUIC handshake with the peer on one path, and resets the deadline for giving up."""
         connection = quic.dial(self.configuration, now=now)
         session = Session(connection, path, begun_by=self.here, now=now, expected=neighbour.peer.node_id)
         self.wire.register(session, connection.host_cid)
@@ -168,6 +171,7 @@ class Dialer:
             self.changed()
 
     def _stop_round(self, neighbour: PeerState) -> None:
+        """Marks the round as decided, cancels its timers, and drops the paths that are left to try."""
         neighbour.decided.set()
         if neighbour.trying is not None:
             neighbour.trying.cancel()

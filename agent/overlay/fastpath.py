@@ -96,6 +96,7 @@ class FastPath:
     None if this node has no IPv6. Raises OSError."""
 
     def __init__(self, tun: int, udp: UdpSocket, ipv6: Embedding | None = None) -> None:
+        """Loads the C library, and opens its fast path on the TUN device and the UDP socket."""
         self._library = _library()
         self._udp = udp
         self._path = self._library.open(tun, udp.fileno(), udp.joins, ipv6.prefix if ipv6 else None)
@@ -176,6 +177,7 @@ class Channel:
     """Holds a session's state in the fast path."""
 
     def __init__(self, library: Any, handle: int, path: int, session: Session, *, v6: bool) -> None:
+        """Wraps the C channel of a session, and pushes the session's state into it."""
         self.handle = handle
         self._library = library
         self._path = path
@@ -188,6 +190,7 @@ class Channel:
         self.push()
 
     def close(self) -> None:
+        """Removes the channel from the C fast path, after which it cannot be used."""
         self._library.remove(self.handle)
         del self._state
 
@@ -247,6 +250,7 @@ def _sockaddr(endpoint: Endpoint, *, v6: bool) -> bytes:
 
 
 def _endpoint(address: bytes) -> Endpoint:
+    """Decodes a raw socket address to host and port, with a mapped IPv4 address as plain IPv4."""
     family, port = struct.unpack_from("=H", address)[0], struct.unpack_from("!H", address, 2)[0]
     if family == socket.AF_INET:
         return socket.inet_ntoa(address[4:8]), port

@@ -405,6 +405,7 @@ class Mesh:
         return await self._directions.ask(session.peer_id, partial(self._send_message, session))
 
     def _send_message(self, session: Session, message: bytes) -> None:
+        """Sends the message on the session at once, and silently drops one that exceeds the MTU."""
         if len(message) <= self.mtu:  # a larger message would block the queue
             self._put(session, message)
             self._wire.transmit(session)
@@ -481,6 +482,7 @@ class Mesh:
                 self._remove(session)
 
     def _greet(self, session: Session) -> None:
+        """Queues this mesh's greeting on a new QUIC stream, without transmitting it."""
         stream = session.connection.get_next_available_stream_id()
         session.connection.send_stream_data(stream, self._greeting, end_stream=True)
 
@@ -552,6 +554,7 @@ class Mesh:
                 self._ping(session)
 
     def _ping(self, session: Session) -> None:
+        """Sends a QUIC PING frame on the session at once."""
         session.connection.send_ping(0)
         self._wire.transmit(session)
 
@@ -563,6 +566,7 @@ class Mesh:
             neighbour.drop(session, now=time.monotonic())
 
     def _remove(self, session: Session) -> None:
+        """Removes the session from the multiplexer, the fast path and its peer, without closing it."""
         self._wire.forget(session)
         self._catch_up(session, time.monotonic())
         if self._fast is not None:

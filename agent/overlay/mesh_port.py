@@ -38,5 +38,6 @@ def open_socket(listen: str) -> sockets.socket:
 
 
 def read_into(socket: UdpSocket, take: Callable[[bytes, Endpoint], None]) -> None:
+    """Receives one batch of datagrams, and passes each to `take` with its source."""
     for datagram, source in socket.receive(_BATCH):
         take(datagram, source)

@@ -222,6 +222,7 @@ class NatTraversal:
 
 
 async def _resolved(address: str) -> list[Endpoint]:
+    """Resolves `host:port` to its distinct UDP endpoints, or to an empty list on failure."""
     host, _, port = address.rpartition(":")
     host = host.strip("[]")
     with contextlib.suppress(ValueError):

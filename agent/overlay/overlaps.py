@@ -107,6 +107,7 @@ class Overlaps:
 
 
 def _listed(items: Iterable[object]) -> str:
+    """Joins the first few items with commas, followed by the number of the others."""
     names = [str(item) for item in items]
     more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
     return ", ".join(names[:_NAMED_MAX]) + more

@@ -52,6 +52,7 @@ class Session:
         return not self.path.alias and bool(other.path.alias)
 
     def condition(self) -> Condition:
+        """Returns the session's initiator, its activity times and whether it is relayed."""
         relayed = bool(self.path.alias)
         return Condition(self.begun_by, self.since, self.carried_at, self.sent_at, self.asked_at, relayed)
 

@@ -85,6 +85,7 @@ class PortMapper:
                 client.send(natpmp.asks_port(self._port, lifetime_s=0))
 
     async def _open_by_upnp(self, router: str) -> Endpoint | None:
+        """Maps the port with UPnP, and returns the public address and port, or None on failure."""
         try:
             address, _, port = (await host_network.run(_upnp(router, self._port, _LIFETIME_S))).rpartition(":")
             return str(IPv4Address(address)), int(port)
@@ -93,6 +94,7 @@ class PortMapper:
             return None
 
     async def _open_by_natpmp(self, router: str) -> Endpoint | None:
+        """Maps the port with NAT-PMP, and returns the public address and port, or None on failure."""
         try:
             with _connect(router) as client:
                 address = natpmp.read_address(await _answer(client, natpmp.ASKS_ADDRESS))
@@ -122,6 +124,7 @@ async def _upnp(router: str, port: int, lifetime_s: int, *, timeout_s: float = _
 
 
 def _connect(router: str) -> socket.socket:
+    """Returns a non-blocking UDP socket that is connected to the router's NAT-PMP port."""
     made = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
     try:
         made.connect((router, natpmp.PORT))  # accept responses only from the router

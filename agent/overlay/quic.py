@@ -60,6 +60,7 @@ class _InnerControl(QuicCongestionControl):
         self.bytes_in_flight -= sum(packet.sent_bytes for packet in packets)
 
     def on_packets_lost(self, *, now: float, packets: Iterable[QuicSentPacket]) -> None:
+        """Subtracts the lost packets from the bytes in flight and counts them, without reducing the window."""
         packets = list(packets)
         self.bytes_in_flight -= sum(packet.sent_bytes for packet in packets)
         metrics.PACKETS_LOST.inc(len(packets))
@@ -167,6 +168,7 @@ def _verifying(context: Any, handle: Callable[[object], None], own: Credentials)
     """Wraps aioquic's CertificateVerify handler so that it first checks the peer's chain with `verify`."""
 
     def handle_certificate_verify(message: object) -> None:
+        """Verifies the peer's certificate chain, and then its possession of the key."""
         verify(context._peer_certificate, context._peer_certificate_chain, own, now_ms=int(time.time() * 1000))
         handle(message)  # verifies possession of the certificate's key
 
@@ -202,6 +204,7 @@ def answer_in_batches(connection: QuicConnection) -> None:
 
 
 def next_number(connection: QuicConnection) -> int:
+    """Returns the connection's next packet number, without advancing it."""
     return connection._packet_number
 
 

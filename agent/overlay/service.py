@@ -353,6 +353,7 @@ class Overlay:
                         break
 
     async def _report_reachability(self) -> None:
+        """Calls the change callback after a short delay whenever reachability has changed, forever."""
         reported = self._reach
         while True:
             await self._reach_changed.wait()

@@ -79,12 +79,14 @@ async def _find(router: str) -> str:
 
 
 def _own_address(router: str) -> str:
+    """Returns this host's local IPv4 address on the route to the router."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         probe.connect((router, 1900))  # sends nothing
         return str(probe.getsockname()[0])
 
 
 def main() -> int:
+    """Requests the mapping and prints its result, or prints the error and returns 1."""
     router, port, lifetime_s = sys.argv[1:]
     try:
         print(asyncio.run(ask(router, int(port), int(lifetime_s))))  # noqa: T201

@@ -88,6 +88,7 @@ class SessionMux:
         session.timer = asyncio.get_running_loop().call_later(delay_s, self._on_timer, session)
 
     def _on_timer(self, session: Session) -> None:
+        """Runs the session's QUIC timer if it is due, handles its events, and transmits pending data."""
         session.timer = None
         now = time.monotonic()
         if (at := session.connection.get_timer()) is not None and at <= now:

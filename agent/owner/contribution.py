@@ -184,6 +184,7 @@ class ContributionRecorder:
                 await asyncio.sleep(_INTERVAL_S)
 
     def _statuses(self) -> list[tuple[Assignment, ReplicaStatus]]:
+        """Returns (assignment, status) for each running replica that has a report and is not gone."""
         found = (
             (assignment, self.replicas.reports.get(key)) for key, assignment in sorted(self.replicas.running().items())
         )
@@ -222,6 +223,7 @@ class ContributionRecorder:
                     ledger.counted_ms[key] = used_ms
 
     def _load(self) -> Ledger:
+        """Reads the ledger; an unreadable one is set aside as `.unread`, and a new one is started."""
         try:
             ledger = read(self.data_dir)
         except (OSError, ValueError) as error:
@@ -233,6 +235,7 @@ class ContributionRecorder:
         return ledger
 
     def _save(self, data: bytes) -> None:
+        """Writes the ledger's file, and only logs a warning if that fails."""
         try:
             write_private(self.data_dir / FILE, data)
         except OSError as error:
@@ -244,6 +247,7 @@ def _type_of(spec: WorkloadSpec) -> str:
 
 
 def _state_of(status: ReplicaStatus) -> str:
+    """Returns "Stopping", else "Waiting" if none of the replica's containers runs, else "Running"."""
     waits = status.phase is not ReplicaPhase.STOPPING and all(
         container.state != "running" for container in status.containers
     )

@@ -118,6 +118,7 @@ class OwnerRules:
         return host_access_refusal(assignment.spec, host_paths=terms.host_paths, devices=terms.devices)
 
     def _runtime_of(self, assignment: Assignment) -> str:
+        """Returns the runtime named in the replica's last report, or "" if it has none."""
         observation = self._supervisor.reports.get(assignment.replica_id)
         return "" if observation is None else observation.status.runtime
 

@@ -16,6 +16,7 @@ class FileChanges:
     missing, and editors replace it."""
 
     def __init__(self, paths: Sequence[Path], on_change: Callable[[], None]) -> None:
+        """Notes the files' stamps, and registers an inotify reader with the loop if inotify is available."""
         self._paths = paths
         self._on_change = on_change
         self._stamps = [stamp(path) for path in paths]

@@ -81,6 +81,7 @@ class Senses:
             self._due_ms["idle"] = self._clock.monotonic_ms() + wait_ms
 
     def close(self) -> None:
+        """Closes the idle-time reader, and forgets since when the screen has been off."""
         if self._idle_time is not None:
             self._idle_time.close()
         self._idle_time = self._screen_off_since_ms = None
@@ -99,6 +100,7 @@ class Senses:
         return now_ms - self._screen_off_since_ms
 
     def _session_idle_ms(self) -> float | None:
+        """Returns for how long the computer has been unused, or None in a guest or if that is unknown."""
         from cloudless.host.idle_time import IdleTime  # most owners set no idle time
         from cloudless.host.logins import Logins
 

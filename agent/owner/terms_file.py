@@ -37,6 +37,7 @@ class Pause:
 
 
 def terms_file(config: AgentConfig) -> Path:
+    """Returns the configured path of the terms, by default `owner.yaml` in the data directory."""
     return config.owner.file if config.owner.file != Path() else config.data_dir / "owner.yaml"
 
 

@@ -136,6 +136,7 @@ class Dialer:
 
 
 async def _connect_directly(address: str, port: int) -> Connection:
+    """Opens a TCP connection with a timeout and keep-alive, and raises Unavailable if that fails."""
     try:
         async with asyncio.timeout(_CONNECT_S):
             reader, writer = await asyncio.open_connection(address, port)
@@ -167,6 +168,7 @@ class _Direct:
             await cancel_all(halves)
 
     async def close(self) -> None:
+        """Aborts the connection without flushing it, unless it is already closing."""
         if not self._writer.is_closing():
             self._writer.transport.abort()
 

@@ -118,6 +118,7 @@ def _http_error(error: CloudlessError) -> bytes:
 
 
 def _http_response(status: str, text: str, fields: str = "") -> bytes:
+    """Returns a whole plain-text HTTP response that closes the connection, with extra header fields."""
     body = f"cloudless: {text}\n".encode()
     head = f"HTTP/1.1 {status}\r\n{fields}Content-Type: text/plain; charset=utf-8\r\nContent-Length: {len(body)}\r\n"
     return f"{head}Connection: close\r\n\r\n".encode() + body

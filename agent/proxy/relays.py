@@ -83,6 +83,7 @@ class Relays:
         return found
 
     def close(self) -> None:
+        """Withdraws all relayed endpoints, and cancels the open connections."""
         self.expose((), "")
         for task in self._tasks:
             task.cancel()
@@ -113,6 +114,7 @@ class Relays:
         return listener
 
     def _accept(self, place: _Place) -> None:
+        """Accepts one client and relays it, or drops it at the limit; pauses accepting after an error."""
         listener, loop = self._listeners[place], asyncio.get_running_loop()
         try:
             client, _ = listener.accept()

@@ -91,6 +91,7 @@ class ServiceProxy:
             await cancel_all(self._tasks)
 
     def close(self) -> None:
+        """Closes the listening socket, without ending the open connections."""
         if self._listening is not None:
             self._listening.close()
 
@@ -110,6 +111,7 @@ class ServiceProxy:
                 writer.transport.abort()
 
     async def _handle(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Reads a proxy request, dials its target, and relays both ways, or sends a refusal."""
         request = await self._request(reader, writer)
         if request is None:
             return

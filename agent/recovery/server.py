@@ -91,6 +91,7 @@ class RecoveryServer:
             threading.Thread(target=self._serve, args=(client, *facts), daemon=True).start()
 
     def _serve(self, client: socket.socket, own: Credentials, revision: int, coordinator: str) -> None:
+        """Hands the recovery files to one client over TLS, logs any failure, and closes the connection."""
         from cloudless.api.v1.recovery_offer_pb2 import RecoveryOffer  # most agents never need these modules
         from cloudless.backups.control_plane import handout
 
@@ -117,6 +118,7 @@ def _listener(host: str, port: int) -> socket.socket:
 
 
 def _open(host: str, port: int) -> socket.socket:
+    """Returns a non-blocking TCP listener, for both IP families if the host is `::`."""
     if host == "::" and socket.has_dualstack_ipv6():
         listener = socket.create_server((host, port), family=socket.AF_INET6, dualstack_ipv6=True)
     elif ":" in host and host != "::":

@@ -89,6 +89,7 @@ class RecoveryStore:
         return incoming
 
     def _all_sizes(self) -> dict[str, int]:
+        """Returns the size of every file in the directory by name, or nothing if it is missing."""
         found = {}
         with contextlib.suppress(FileNotFoundError), os.scandir(self.directory) as entries:
             for entry in entries:
@@ -107,6 +108,7 @@ class IncomingFile:
         self._path = path
 
     def append(self, data: bytes) -> None:
+        """Appends the data to the partial file, and advances the offset."""
         with self.partial.open("ab") as file:
             file.write(data)
         self.offset += len(data)

@@ -92,6 +92,7 @@ def controllers(prefix: str) -> frozenset[str] | None:
 
 
 def _has_processes(directory: Path) -> bool:
+    """Returns whether the cgroup itself, not counting its children, exists and lists a process."""
     try:
         return bool((directory / "cgroup.procs").read_text())
     except FileNotFoundError:

@@ -136,6 +136,7 @@ def _relay_to(host: str, port: int) -> Callable[..., Coroutine[object, object, N
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Copies bytes until EOF and then half-closes the writer, or closes it fully on an error."""
     try:
         while data := await reader.read(_CHUNK_BYTES):
             writer.write(data)

@@ -78,6 +78,7 @@ def _check_subordinate_ids() -> Unmet | None:
 
 
 def _read_id_ranges(file: Path) -> list[tuple[str, int, int]]:
+    """Returns (owner, first id, count) for each valid line of the file; none if it is unreadable."""
     try:
         rows = [line.strip().split(":") for line in file.read_text(errors="replace").splitlines()]
     except OSError:

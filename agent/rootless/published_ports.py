@@ -86,6 +86,7 @@ def _listed() -> dict[tuple[str, int], int]:
 
 
 def _call_api(method: str, path: str, body: object = None) -> Any:
+    """Sends a request to RootlessKit and returns its JSON answer or None; a refusal raises OSError."""
     assert _state is not None
     connection = http.client.HTTPConnection("rootlesskit")
     with contextlib.closing(connection), opened(_state, os.O_PATH) as directory:

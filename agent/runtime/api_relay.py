@@ -46,12 +46,14 @@ class ApiRelay:
         return int(listener.getsockname()[1])
 
     def close(self) -> None:
+        """Stops listening, and cancels every relayed connection."""
         if self._server is not None:
             self._server.close()
         for task in self._connections:
             task.cancel()
 
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Spawns a task that relays the connection, or closes it if the connection limit is reached."""
         if len(self._connections) >= CONNECTIONS_MAX:
             writer.close()
             return

@@ -32,6 +32,7 @@ def size_bytes(directory: Path) -> int:
 
 
 def _du(directory: Path, unit: str) -> int:
+    """Returns the total that `du` reports for the directory with the option `unit`, on one file system."""
     # Status 1: a file was deleted meanwhile. Unlike a walk by path, du copes with any depth.
     output = run_command("du", "-sx", unit, str(directory.absolute()), timeout_s=_TIMEOUT_S, accepted=(0, 1))
     return int(output.partition("\t")[0])

@@ -130,6 +130,7 @@ class HostAccess:
         return device.name
 
     def _denied(self, refusal: str, flag: str) -> FailedPrecondition:
+        """Returns the error for a refused path or device, which tells how an owner or admin allows it."""
         remedy = f"the owner can allow it with `cloudless-agent owner set {flag}`"
         if self._is_grant:
             refusal = refusal.replace("listed by the node's owner", "granted")

@@ -164,6 +164,7 @@ class ParentCgroup:
 
 
 def _words(file: Path) -> list[str]:
+    """Returns the file's words, or an empty list if it cannot be read."""
     try:
         return file.read_text().split()
     except OSError:

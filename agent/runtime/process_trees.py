@@ -15,6 +15,7 @@ _HAS_CHILDREN_FILES: Final = os.path.exists("/proc/thread-self/children")  # CON
 
 
 def threads(pid: int) -> list[int]:
+    """Returns the process's thread ids, or an empty list if it is gone."""
     try:
         return [int(name) for name in os.listdir(f"/proc/{pid}/task")]
     except OSError:
@@ -22,6 +23,7 @@ def threads(pid: int) -> list[int]:
 
 
 def children(pid: int) -> list[int]:
+    """Returns the pids of the process's direct children."""
     return _children_in_files(pid) if _HAS_CHILDREN_FILES else _children_by_parent().get(pid, [])
 
 
@@ -80,6 +82,7 @@ def _send(pids: Iterable[int], number: int) -> None:
 
 
 def _children_in_files(pid: int) -> list[int]:
+    """Returns the process's direct children, from the `children` file of each of its threads."""
     found: list[int] = []
     for thread in threads(pid):
         with contextlib.suppress(OSError):
@@ -104,6 +107,7 @@ def _stat(pid: int | str) -> list[bytes]:
 
 
 def _mount_namespace(pid: int) -> str:
+    """Returns the link text that identifies the process's mount namespace, or "" if it is unreadable."""
     try:
         return os.readlink(f"/proc/{pid}/ns/mnt")
     except OSError:

@@ -118,6 +118,7 @@ class RouterRuntime:
             return ""
 
     def _choose_runtime(self, spec: WorkloadSpec) -> Runtime:
+        """Returns the runtime for the spec's sources, preferring a sandboxed one, or raises if none fits."""
         sources = sources_for(spec)
         if not sources:
             raise InvalidArgument("one replica cannot mix images, modules and processes", reason="MixedRuntimes")
@@ -129,6 +130,7 @@ class RouterRuntime:
         )
 
     def _runtime_of(self, source: Source) -> Runtime | None:
+        """Returns the runtime that serves the source, preferring a sandboxed one, or None."""
         wanted = _OWN_RUNTIME.get(source)
         taken = _OWN_RUNTIME.values()
         found = (
@@ -176,6 +178,7 @@ class RouterRuntime:
         raise error
 
     async def ensure_sandbox(self, sandbox: Sandbox) -> SandboxView:
+        """Ensures the sandbox in the runtime that holds or suits the replica, and remembers that runtime."""
         runtime = self._holders.get(sandbox.replica_id) or self._choose_runtime(sandbox.spec)
         try:
             view = await runtime.ensure_sandbox(_narrowed(sandbox, self._source(runtime)))
@@ -186,6 +189,7 @@ class RouterRuntime:
         return view
 
     async def prepare_image(self, sandbox: Sandbox, container: Container, *, tell: Callable[[str, str], None]) -> str:
+        """Prepares the image in the replica's runtime, downloads a step's files, and returns the note."""
         runtime = self._holders.get(sandbox.replica_id) or self._choose_runtime(sandbox.spec)
         source = self._source(runtime)
         note = await runtime.prepare_image(
@@ -197,6 +201,7 @@ class RouterRuntime:
         return note
 
     async def start_container(self, sandbox: Sandbox, container: Container, *, attempt: int) -> ContainerView:
+        """Adds the S3 endpoint and a step's variables, and starts the container in the replica's runtime."""
         runtime = self._holders.get(sandbox.replica_id) or self._choose_runtime(sandbox.spec)
         source = self._source(runtime)
         context = sandbox.spec.security_context
@@ -213,6 +218,7 @@ class RouterRuntime:
         await self._holding(replica_id).stop_container(replica_id, container, grace_ms=grace_ms)
 
     async def remove_sandbox(self, replica_id: str) -> None:
+        """Removes the sandbox from the runtime that holds it, or from every runtime if none is known to."""
         runtime = self._holders.get(replica_id)
         for target in (runtime,) if runtime is not None else self._runtimes:
             await target.remove_sandbox(replica_id)
@@ -226,6 +232,7 @@ class RouterRuntime:
         await self._holding(replica_id).set_frozen(replica_id, frozen)
 
     async def set_serving(self, replica_ids: frozenset[str]) -> None:
+        """Passes the whole set of serving replicas to every runtime."""
         for runtime in self._runtimes:
             await runtime.set_serving(replica_ids)
 
@@ -233,6 +240,7 @@ class RouterRuntime:
         return self._holding(replica_id).log_path(replica_id, container)
 
     async def exec(self, request: ExecRequest) -> ExecSession:
+        """Starts a command in the runtime that holds the replica, and refuses if the replica is frozen."""
         if self.is_frozen(request.replica_id):
             raise FailedPrecondition(
                 f"replica {request.replica_id} is frozen", reason=FROZEN, remedy="wait until its device works again"
@@ -249,6 +257,7 @@ class RouterRuntime:
         return await self._holding(replica_id).disk_use(replica_id)
 
     async def update_files(self, sandbox: Sandbox) -> None:
+        """Updates the replica's files in the runtime that holds it, and does nothing if none does."""
         if (runtime := self._holders.get(sandbox.replica_id)) is not None:
             await runtime.update_files(_narrowed(sandbox, self._source(runtime)))
 
@@ -298,6 +307,7 @@ class RouterRuntime:
                 await asyncio.gather(*pumps, return_exceptions=True)
 
     async def import_image(self, archive: Path, *, reference: str = "") -> Sequence[Image]:
+        """Imports the file into the module runtime if it is a module, and else into the image runtime."""
         source, what = Source.IMAGE, "stores images"
         if await asyncio.to_thread(is_module, archive):
             source, what = Source.MODULE, "runs modules"
@@ -352,6 +362,7 @@ class RouterRuntime:
     async def prune_images(
         self, keep: frozenset[str], *, unused_for_ms: int, enough: Callable[[], bool] | None = None
     ) -> Sequence[Image]:
+        """Prunes the images of each runtime in turn until `enough`, and returns all that were removed."""
         removed: list[Image] = []
         for runtime in self._runtimes:
             if enough is None or not enough():

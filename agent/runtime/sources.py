@@ -110,6 +110,7 @@ def _config_map_keys(sandbox: Sandbox, source: ConfigMapVolume) -> dict[str, str
 
 
 def _config_map(sandbox: Sandbox, name: str, *, optional: bool) -> ConfigMapData:
+    """Returns the sandbox's config map, or an empty one if it is optional and missing; else raises."""
     found = next((data for data in sandbox.config_maps if data.name == name), None)
     if found is None and not optional:
         raise FailedPrecondition(

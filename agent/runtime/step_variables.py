@@ -51,6 +51,7 @@ async def no_input(replica_id: str) -> str:
 
 
 def has_directory(spec: WorkloadSpec) -> bool:
+    """Returns whether the workload is a workflow step or a batch, which get a step directory."""
     return spec.step is not None or spec.batch is not None
 
 

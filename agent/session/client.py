@@ -109,6 +109,7 @@ class Session:
         self._end_backoff()
 
     def _end_backoff(self) -> None:
+        """Ends the pause between reconnection rounds, if one is in progress."""
         if self._paused is not None and not self._paused.done():
             self._paused.set_result(None)
 
@@ -334,6 +335,7 @@ class Session:
         return self._round.pop(0)
 
     async def _handshake(self, address: str, *, only_with_leader: bool) -> Link:
+        """Connects to the address and returns the link after its handshake; a failure closes the stream."""
         stream = await self.connect(address)
         try:
             link = Link(stream, self.services, on_suspicion=self._wake.set)

@@ -47,6 +47,7 @@ class Discovery:
         learnt: Callable[[], Sequence[str]],
         jitter: Callable[[], float],
     ) -> None:
+        """Creates the Finder with the sources that `discovery.methods` enables."""
         self._config, self._network, self._credentials = config, network, credentials
         self._methods = config.discovery.methods
         self._socket: UdpSocket | None = None  # for calls, on a node without the overlay
@@ -146,6 +147,7 @@ class Discovery:
 
     @staticmethod
     async def _ask_mdns(tags: Iterable[str]) -> Sequence[str]:
+        """Runs an mDNS query for the tags in a subprocess, and returns the addresses that it prints."""
         command = ("-P", "-m", "cloudless.discovery.mdns", *tags)
         pipe = asyncio.subprocess.PIPE
         child = await asyncio.create_subprocess_exec(sys.executable, *command, stdout=pipe, stderr=pipe)

@@ -60,6 +60,7 @@ class NearbyPeers:
         return (choice.node_name(self.key_sha256), str(self.membership.port), *hosts) if hosts else ()
 
     async def _keep_searching(self, record: Sequence[str]) -> None:
+        """Runs the mDNS search forever, restarts it after a delay, and logs each new cause of failure."""
         loop, failure = asyncio.get_running_loop(), ""
         while True:
             try:
@@ -97,6 +98,7 @@ async def _search(record: Sequence[str], take: Callable[[str], object]) -> str:
 
 
 async def _last_line(stream: asyncio.StreamReader) -> str:
+    """Reads the stream to its end, and returns its last non-empty line."""
     line = b""
     while more := await stream.read(4096):
         line = (line + more)[-4096:]

@@ -209,6 +209,7 @@ class Connection:
         return str(answer.secret_access_key)
 
     async def _ask(self, method: Any, request: Message, *, timeout_s: float = _SECRETS_TIMEOUT_S) -> Any:
+        """Makes one unary call and returns its response, with gRPC's failures as CloudlessError."""
         try:
             return await method(request, timeout=timeout_s)
         except grpc.aio.AioRpcError as error:
@@ -229,6 +230,7 @@ class Connection:
         return explained
 
     def _open(self, method: Any, *, linger_s: float | None = None) -> GrpcStream[Any, Any]:
+        """Starts a streaming call and counts it, or raises Unavailable if the connection is closed."""
         if self._closed:
             raise Unavailable(f"the connection to {self.address} is closed", reason="StreamClosed")
         self._streams += 1
@@ -255,6 +257,7 @@ class GrpcStream(Generic[Out, In]):
         self._writing: asyncio.Task[None] | None = None
 
     async def send(self, message: Out) -> None:
+        """Writes the message after any earlier write; the write continues if the caller is cancelled."""
         # As with a read, the write outlives a cancelled caller.
         if self._writing is not None:
             await first_done(self._writing)
@@ -275,6 +278,7 @@ class GrpcStream(Generic[Out, In]):
             raise _refused(error) from None
 
     async def receive(self) -> In | None:
+        """Returns the next message, or None at a clean end; a cancelled read loses no message."""
         # gRPC cancels the whole call when a read is cancelled. So the read outlives a cancelled caller, and the next
         # caller gets its message.
         if self._reading is None:

@@ -57,6 +57,7 @@ def answer(repository: Repository, asked: pb.SnapshotFilesOpen) -> Iterator[byte
 
 
 def _page(files: Sequence[pb.SnapshotFile], start: int) -> pb.ListSnapshotFilesResponse:
+    """Returns the files from `start` that fit the count and byte limits, with the next page's token."""
     end, size_bytes = start, 0
     while end < min(len(files), start + PAGE_FILES) and size_bytes < _PAGE_BYTES:
         end, size_bytes = end + 1, size_bytes + files[end].ByteSize()
@@ -82,6 +83,7 @@ def _zeros(count: int) -> Iterator[bytes]:
 
 
 def main() -> None:
+    """Answers the request from stdin on stdout, writes a JSON report to stderr, and exits with 0."""
     asked, report = pb.SnapshotFilesOpen.FromString(sys.stdin.buffer.read()), dataclasses.asdict(Report())
     location = S3Location(
         **{field.name: getattr(asked.repository, field.name) for field in dataclasses.fields(S3Location)}

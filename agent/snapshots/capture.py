@@ -193,6 +193,7 @@ class _Capture:
     def _entry(
         self, path: Parents, status: os.stat_result, stored: Mapping[int, Sequence[Piece]], *, link: int | None
     ) -> Entry:
+        """Returns the snapshot entry for a path, with its stored or cached pieces, or as a hard link."""
         times = status.st_mtime_ns, status.st_atime_ns
         entry = Entry(path[:-1], path[-1], status.st_mode, status.st_uid, status.st_gid, *times, link=link)
         if link is None:
@@ -245,6 +246,8 @@ class _Capture:
         return pieces
 
     def _upload(self, segments: Sequence[Segment], recording: Recording | None) -> list[Piece]:
+        """Writes the segments' data to the repository, counting progress, and returns their pieces."""
+
         def counted(run: Sequence[Segment]) -> Iterator[bytes]:
             """Yields the data of a run, while it counts the progress and records the checksums."""
             for offset, data in blocks.pieces(run):

@@ -46,6 +46,7 @@ class Watch:
     """Watches the file system of the descriptor `top`. Raises OSError if the kernel cannot. Call `close`."""
 
     def __init__(self, top: int) -> None:
+        """Starts watching the file system with fanotify, and a thread that drains its events."""
         self._top, self._changes = top, Changes()
         self._group = linux.checked(linux.libc.fanotify_init(_INIT, os.O_RDONLY))
         try:

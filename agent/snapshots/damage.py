@@ -37,6 +37,7 @@ def report(
 
 
 def shown(path: tuple[bytes, ...]) -> str:
+    """Returns the path from the volume's root as printable text, keeping only the end of a long one."""
     text = "/" + b"/".join(path[1:]).decode(errors="backslashreplace")
     return "".join(char if char.isprintable() else "?" for char in text)[-PATH_LENGTH_MAX:]
 

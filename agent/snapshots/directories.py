@@ -64,6 +64,7 @@ class _Tree(Tree):
             return []
 
     def status(self, parents: Parents, name: bytes) -> os.stat_result:
+        """Returns the entry's status; a PermissionError is noted in `denied` and raised again."""
         try:
             return super().status(parents, name)
         except PermissionError:
@@ -228,6 +229,7 @@ class _Capture:
         return _Version(size, mtime_ns, ctime_ns if ctime_ns + _SETTLED_NS < self.now_ns else 0, pieces)
 
     def _blocks(self, file: int, start: int, end: int) -> Iterator[bytes]:
+        """Yields the file's bytes from start to end or EOF in blocks, and counts them as progress."""
         while start < end and (block := os.pread(file, min(_BLOCK_BYTES, end - start), start)):
             start += len(block)
             self.progress.done_bytes += len(block)
@@ -249,6 +251,7 @@ def _gap(what: str, paths: list[str]) -> str:
 
 
 def _load(path: Path, header: list[object]) -> dict[str, _Version]:
+    """Returns the cached file versions, or an empty dict if they are unreadable or the header differs."""
     with contextlib.suppress(OSError, ValueError, TypeError, LookupError):
         found, rows = json.loads(path.read_bytes())
         if found == header:

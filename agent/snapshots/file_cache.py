@@ -55,6 +55,7 @@ class FileCache:
     are computed. A cache that cannot be read or saved only costs time."""
 
     def __init__(self, path: Path, key_id: str) -> None:
+        """Loads the cache if its format and key match; after a reboot, its stamps lose their ctimes."""
         self._path = path
         self._header = [_FORMAT, key_id, boot_id()]
         self._files: dict[int, tuple[list[int], Sequence[Piece]]] = {}  # by inode
@@ -71,6 +72,7 @@ class FileCache:
         return inode in self._stored or inode in self._files
 
     def _known(self, inode: int) -> tuple[list[int], Sequence[Piece]] | None:
+        """Returns the inode's stamp and pieces, decoding its stored row on first use, or None."""
         if (row := self._stored.pop(inode, None)) is not None:
             with contextlib.suppress(msgspec.DecodeError):
                 self._files[inode] = _STAMP.decode(row.stamp), _PIECES.decode(row.pieces)
@@ -94,6 +96,7 @@ class FileCache:
             self._files[status.st_ino] = _stamp(status), pieces
 
     def save(self, present: Iterable[int]) -> None:
+        """Writes the entries of the present inodes to the cache's file, and ignores OS errors."""
         inodes = set(present)
         rows: list[object] = [row for inode, row in self._stored.items() if inode in inodes]
         rows += [(inode, *known) for inode, known in self._files.items() if inode in inodes]

@@ -48,6 +48,7 @@ class Freezer:
     """Freezes the file system whose root is the descriptor `top`. `pause_ms_max` 0: no limit. Blocks; `close` it."""
 
     def __init__(self, top: int, *, pause_ms_max: int) -> None:
+        """Starts the guard process for the file system, without freezing it yet."""
         self.longest_pause_ms = 0
         self._top = top
         self._pause_ms_max = pause_ms_max
@@ -64,6 +65,7 @@ class Freezer:
         self._requests, self._answers = self._guard.stdin, self._guard.stdout
 
     def close(self) -> None:
+        """Closes the guard process's input, and waits for it to exit."""
         self._requests.close()
         self._guard.wait()
         self._answers.close()

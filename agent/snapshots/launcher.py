@@ -30,6 +30,7 @@ async def run_worker(
     *,
     about: str = "",
 ) -> None:
+    """Runs the task in a worker process until it ends, and updates `progress` from its reports."""
     job = {"task": dataclasses.asdict(task), "location": location and dataclasses.asdict(location), "key": key.hex()}
     await run_process("cloudless.agent.snapshots.worker", job | {"about": about}, mount, progress)
 

@@ -108,6 +108,7 @@ class Listing:
             self.xattrs(path)
 
     def xattrs(self, path: Parents) -> Mapping[bytes, bytes]:
+        """Returns the path's extended attributes, read again if its ctime changed or the volume is frozen."""
         ctime_ns = self.statuses[path].st_ctime_ns
         if (known := self._xattrs.get(path)) is None or known[0] != ctime_ns or self._frozen:
             self._check()

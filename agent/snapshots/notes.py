@@ -19,6 +19,7 @@ _NAMES: Final = (_SEEDED, _LEDGER, INCOMPLETE, IMPORTING)
 
 
 def read(tree: Tree) -> dict[str, bytes]:
+    """Returns the contents of those of the agent's own files that exist, by name."""
     found = {}
     for name in _NAMES:
         with contextlib.suppress(FileNotFoundError), open(tree.open((), name.encode()), "rb") as file:

@@ -56,6 +56,7 @@ def explain(error: CloudlessError | OSError) -> tuple[str, str]:
 
 
 def main(run: Callable[[dict[str, object], Progress], None]) -> None:
+    """Runs the job from stdin, reports progress on stdout, and exits the process with 0 or 1."""
     gc.set_threshold(100_000, 100, 100)  # a listing has millions of objects, and collecting often doubles its time
     job, progress, writing = json.loads(sys.stdin.buffer.readline()), Progress(), threading.Lock()
 

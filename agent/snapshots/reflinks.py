@@ -43,6 +43,7 @@ class Clones:
     def __init__(
         self, top: int, *, space_factor: int = SPACE_TO_FINISH, earlier: Callable[[int], int | None] | None = None
     ) -> None:
+        """Starts with no clones, and starts the thread that watches them."""
         self.lacked_space = False  # for a clone
         self._top, self._space_factor = top, space_factor
         self._clones: dict[int, int] = {}  # descriptors, by the inode of the original
@@ -56,6 +57,7 @@ class Clones:
         self._watcher.start()
 
     def close(self) -> None:
+        """Stops the watcher thread, and releases all clones."""
         self._closed.set()
         self._watcher.join()
         for inode in list(self._clones):

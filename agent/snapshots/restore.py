@@ -236,10 +236,12 @@ def make(tree: Tree, second: Tree, entry: Entry, entries: Sequence[Entry]) -> No
 
 
 def opened(tree: Tree, entry: Entry, flags: int = 0) -> contextlib.AbstractContextManager[int]:
+    """Returns a context manager with a read-write descriptor of the entry's file."""
     return tree.opened(entry.parents, entry.name, os.O_RDWR | flags)
 
 
 def set_metadata(tree: Tree, entry: Entry) -> None:
+    """Gives the file the entry's owner, extended attributes, mode and times, unless it has them."""
     status, xattrs = tree.status(entry.parents, entry.name), tree.xattrs(entry.parents, entry.name)
     found = (status.st_mode, status.st_uid, status.st_gid, status.st_mtime_ns, status.st_atime_ns, xattrs)
     if found == (entry.mode, entry.uid, entry.gid, entry.mtime_ns, entry.atime_ns, entry.xattrs):

@@ -29,6 +29,7 @@ _BLOCK_BYTES: Final = 4096  # that a file or a chunk may take beside its data
 
 
 def spare_bytes(work: Path) -> int:
+    """Returns the disk's free bytes less a margin, limited by its free inodes; it may be negative."""
     disk = os.statvfs(work)
     room_bytes = disk.f_bavail * disk.f_frsize - min(_MARGIN_BYTES, disk.f_blocks * disk.f_frsize // 5)
     return min(room_bytes, disk.f_favail * _BLOCK_BYTES) if disk.f_files else room_bytes
@@ -61,6 +62,7 @@ class _Selection(Repository):
     """Shows a restore only the selected entries, and calls `pause` after each pack's worth of downloads."""
 
     def __init__(self, whole: Repository, entries: Sequence[Entry], pause: Callable[[], None]) -> None:
+        """Copies the repository's attributes, and stores the selected entries and the pause callback."""
         vars(self).update(vars(whole))
         self._entries, self._pause = entries, pause
 
@@ -151,5 +153,6 @@ def _matches(
 
 
 def _differs(path: tuple[bytes, ...]) -> FailedPrecondition:
+    """Returns the error that the restored path differs from the snapshot's record."""
     message = f"the restored {damage.shown(path)} differs from the snapshot's record"
     return FailedPrecondition(message, reason="RestoreDiffers", remedy="check the node's disk and memory")

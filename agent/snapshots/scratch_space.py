@@ -18,6 +18,7 @@ _locks: WeakValueDictionary[Path, asyncio.Lock] = WeakValueDictionary()
 
 
 def remove(work: Path) -> None:
+    """Deletes the scratch directory inside `work`, and ignores errors."""
     remove_tree(work / DIRECTORY, ignore_errors=True)
 
 

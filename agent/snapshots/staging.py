@@ -34,6 +34,7 @@ class Stage:
     memory, so that the volume still gets copies when it needs them most. Blocks. Call `close`."""
 
     def __init__(self, directory: Path) -> None:
+        """Opens an unnamed file in the directory, or one in memory if the disk has too little space."""
         self.size_bytes, disk = 0, os.statvfs(directory)
         self._bytes_max = disk.f_bavail * disk.f_frsize - min(2**30, disk.f_blocks * disk.f_frsize // 20)
         if self._bytes_max >= MEMORY_BYTES_MAX:
@@ -78,6 +79,7 @@ class Stage:
 
 
 def cost_bytes(status: os.stat_result) -> int:
+    """Returns the file's allocated bytes plus a fixed cost per file."""
     return tree.allocated(status) + _FILE_COST_BYTES
 
 

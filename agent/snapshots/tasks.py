@@ -102,6 +102,7 @@ class VolumeTasks:
                     log.warning("volume.thawed", uid=mount.parent.name)
 
     def _remove_scratch(self) -> None:
+        """Deletes the leftover scratch directories of test restores, for all volumes."""
         for parent in (self.store.root, self.store.external.directory("")):
             for left in parent.glob(f"*/{scratch_space.DIRECTORY}"):
                 scratch_space.remove(left.parent)
@@ -195,6 +196,7 @@ class VolumeTasks:
             raise FailedPrecondition("this agent does not know the task", reason="FeatureMissing", remedy="upgrade it")
 
     async def _run_hook(self, task: VolumeTask, progress: Progress) -> None:
+        """Runs the capture's hook in a replica that uses the volume; does nothing if either is missing."""
         command = task.capture.hook if task.capture else None
         if command is not None and (found := hook.place(command, task.volume_uid, self.volumes.replicas())) is not None:
             progress.begin("running the hook")
@@ -207,6 +209,7 @@ class VolumeTasks:
     async def _capture_directory(
         self, task: VolumeTask, location: S3Location, key: bytes, about: str, progress: Progress
     ) -> None:
+        """Runs the hook, then a capture or check of a directory or share; refuses any other task."""
         if task.capture is None and task.check is None:
             raise FailedPrecondition("a directory or share takes only snapshots", reason="VolumeExternal")
         uid = task.volume_uid
@@ -235,6 +238,7 @@ class VolumeTasks:
                     await asyncio.sleep(_SCRUB_REST * (loop.time() - started_s))
 
     async def _run_round(self, task: VolumeTask, progress: Progress) -> None:
+        """Waits until the task can start, and then receives or sends one round."""
         await self._until_ready(task, progress)
         if task.receive is not None:
             await self.rounds.receive(task.volume_uid, task.receive, progress)
@@ -243,6 +247,7 @@ class VolumeTasks:
                 await self.rounds.send(task.id, send, data.parent, progress)
 
     async def _until_ready(self, task: VolumeTask, progress: Progress) -> None:
+        """Waits until the task has no obstacle, showing each as its progress step."""
         while obstacle := self.volumes.task_obstacle(task):
             progress.begin(obstacle)
             await self.volumes.changed()
@@ -268,6 +273,7 @@ class VolumeTasks:
         return location, response.repository_key, response.about
 
     async def _keep_reporting(self, task: VolumeTask, progress: Progress) -> None:
+        """Reports the task's progress at intervals, except while the source of its round reports."""
         receive = task.receive
         while True:
             await asyncio.sleep(REPORT_INTERVAL_S)

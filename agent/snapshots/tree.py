@@ -79,6 +79,7 @@ class Tree:
         return b"/proc/self/fd/%d/%s" % (self.directory(parents), name)
 
     def xattrs(self, parents: Parents, name: bytes) -> dict[bytes, bytes]:
+        """Returns the entry's extended attributes that snapshots keep, without following a symlink."""
         path = self.link_path(parents, name)
         names = filter(manifest.is_kept, map(os.fsencode, os.listxattr(path, follow_symlinks=False)))
         return {key: os.getxattr(path, key, follow_symlinks=False) for key in names}
@@ -108,6 +109,7 @@ class Tree:
 
 
 def too_large() -> FailedPrecondition:
+    """Returns the error that the volume has too many files or directory levels."""
     return FailedPrecondition(
         f"the volume has more than {manifest.ENTRIES_MAX:,} files or {manifest.DEPTH_MAX} directory levels",
         reason="VolumeTooLarge",
@@ -126,6 +128,7 @@ def unless_changed() -> Iterator[None]:
 
 
 def allocated(status: os.stat_result) -> int:
+    """Returns the bytes allocated to the file on disk, but at most its size."""
     return min(status.st_size, status.st_blocks * 512)
 
 

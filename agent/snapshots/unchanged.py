@@ -46,6 +46,7 @@ class Unchanged:
     it when `listing` has been refreshed."""
 
     def __init__(self, listing: Listing, work: Path, parent: Reference | None) -> None:
+        """Loads the saved record if it is of the parent snapshot and this boot, and keys the listing."""
         self._listing, self._path, self._parent = listing, work / _FILE, parent
         self._record = _Record(seed=int.from_bytes(os.urandom(8)))
         with contextlib.suppress(OSError, msgspec.DecodeError):
@@ -96,6 +97,7 @@ class Unchanged:
         return (kept := self._kept.get(status.st_ino)) is not None and kept[0] is status
 
     def find(self, path: Parents, status: os.stat_result) -> Kept | None:
+        """Returns the kept entry for the inode if its path and status are still the same, or else None."""
         kept = self._kept.get(status.st_ino)
         return kept if kept is not None and (kept[0] is status or kept[1] == self.key(path, status)) else None
 
@@ -104,6 +106,7 @@ class Unchanged:
         self._save(_Record(snapshot.root, boot_id(), self._record.seed, keys, repeatable, *amounts))
 
     def _save(self, record: _Record) -> None:
+        """Writes the record and deletes its older JSON form, ignoring OS errors."""
         with contextlib.suppress(OSError):
             write_private(self._path, msgspec.msgpack.encode(record))
             self._path.with_suffix(".json").unlink(missing_ok=True)  # of earlier releases

@@ -81,6 +81,7 @@ def run(job: dict[str, Any], progress: Progress) -> None:
 
 
 def run_check(repository: Repository, top: int, work: Path, task: dict[str, Any], progress: Progress) -> None:
+    """Runs the task's restore check, at low priority and with rests unless it is urgent."""
     scope, since_s = task["scope"] or dataclasses.asdict(CheckScope(urgent=True)), time.monotonic()
 
     def rest() -> None:

@@ -155,6 +155,7 @@ def remove(data_dir: Path) -> None:
 
 
 def _connect(data_dir: Path) -> socket.socket | None:
+    """Connects to the stand-in's Unix socket, or returns None if that fails."""
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     connection.setblocking(False)
     try:

@@ -62,5 +62,6 @@ class Descriptors:
             os.close(self.kept.pop(name).number)
 
     def close(self) -> None:
+        """Closes and forgets every kept file descriptor."""
         while self.kept:
             os.close(self.kept.popitem()[1].number)

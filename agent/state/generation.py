@@ -89,6 +89,7 @@ class Generation:
                 self._written.set()
 
     def _schedule_write(self, **changes: object) -> None:
+        """Applies the changes to the wanted contents, and wakes the writer if they differ."""
         if (wanted := msgspec.structs.replace(self.wanted, **changes)) != self.wanted:
             self.wanted = wanted
             self._due.set()

@@ -236,6 +236,7 @@ class Journal:
         return revision, assignments, None, ()
 
     def _decode_lease(self, data: bytes) -> Lease | None:
+        """Returns the lease that a stored signed renewal grants, or None if there is no verifier."""
         payload = unframe(data, fabric=self._fabric, version=_SIGNED)
         message = _message(session_pb2.SignedLease, payload)
         return self._grants.renewal(message).lease if self._grants is not None else None
@@ -286,6 +287,7 @@ class Journal:
         return self._coordinators
 
     def learn_coordinators(self, addresses: tuple[str, ...]) -> None:
+        """Replaces the coordinators' addresses and schedules a save, unless they are empty or unchanged."""
         if addresses and addresses != self._coordinators:
             self._coordinators = addresses
             self._mark_facts_unsaved()
@@ -335,6 +337,7 @@ class Journal:
             log.warning("journal.write_failed", files=sorted(self._unsaved), cause=str(error))
 
     def _mark_facts_unsaved(self) -> None:
+        """Schedules a background write of the container facts and the coordinators' addresses."""
         self._unsaved[FACTS] = lambda: self._framed(encode_facts(self._facts, self._coordinators))
         self._owing.set()
 
@@ -342,6 +345,7 @@ class Journal:
         return frame(payload, fabric=self._fabric, version=version)
 
     async def _write(self, name: str, payload: bytes, *, version: int = _VERSION) -> None:
+        """Frames the payload, records it as the file's unsaved content, and waits for the write."""
         data = self._framed(payload, version=version)
         self._unsaved[name] = lambda: data
         await self._settle(name)

@@ -137,6 +137,7 @@ class StoredCopy(Generic[M]):
                 other.unlink()
 
     def _write(self, snapshot: bytes) -> None:
+        """Writes the snapshot to its private file, creating the directory if needed."""
         make_private_directory(self.path.parent)
         write_private(self.path, snapshot)
 

@@ -36,6 +36,7 @@ def blocking(function: Callable[..., T], *arguments: object) -> Awaitable[T]:
 
 
 def _inflate(inflater: zlib._Decompress, data: bytes) -> Iterator[bytes]:
+    """Yields the decompressed data in pieces of at most one part; bad data raises ValueError."""
     while data:
         try:
             yield inflater.decompress(data, artifacts.PART_BYTES)
@@ -158,6 +159,7 @@ class Artifacts:
         await self._use(pb.UseReplicaArtifactRequest(put=put))
 
     async def _call_once(self, request: pb.UseReplicaArtifactRequest) -> pb.UseReplicaArtifactResponse:
+        """Sets the replica's id on the request, and sends it without retrying."""
         request.replica_id = self._replica_id
         return await self._call(request)
 

@@ -65,6 +65,7 @@ class Checkpoint:
         return hash(tuple((status.st_ino, status.st_size, status.st_mtime_ns) for status in found)) if found else 0
 
     def _archive(self) -> Iterator[bytes]:
+        """Yields the checkpoint directory's contents as a tar stream, within the limits."""
         packer = Packer(strict=True)
         with entered(self._root, *self._path) as directory:
             yield from limited(packer, packer.stream(directory, "", contents=True))

@@ -78,6 +78,7 @@ def _place_files(objects: Objects, inputs: StepInputs, path: str) -> None:
 
 
 def _segments(path: str) -> list[str]:
+    """Splits a key at slashes; raises InvalidArgument for empty, dot or unprintable segments."""
     segments = path.split("/")
     if not path.isprintable() or not {"", ".", ".."}.isdisjoint(segments):
         raise InvalidArgument(f"{path[:200]!r} in the bucket cannot be the name of a file", reason="InvalidFiles")
@@ -99,6 +100,7 @@ def _made(directory: str, segments: Sequence[str]) -> int:
 
 
 def write(directory: str, segments: Sequence[str], pieces: Iterable[bytes], *, mode: int = 0o644) -> None:
+    """Writes the pieces to a new file below the directory, making parents and replacing any old one."""
     parent = _made(directory, segments[:-1])
     try:
         with contextlib.suppress(FileNotFoundError):

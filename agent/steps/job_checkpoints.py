@@ -122,6 +122,7 @@ class JobCheckpoints:
                 os.close(saving.root)
 
     def _checkpoint(self, replica_id: str, root: int) -> Checkpoint:
+        """Returns a new checkpoint handle for the replica's directory, without transferring data."""
         from cloudless.agent.steps.artifacts import Artifacts
         from cloudless.agent.steps.checkpoint import Checkpoint
 
@@ -134,6 +135,7 @@ def _opened(directory: Path) -> int:
 
 
 def _is_empty(path: Path) -> bool:
+    """Returns whether the directory is empty or missing; a symlink raises OSError."""
     try:
         directory = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
     except FileNotFoundError:

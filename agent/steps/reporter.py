@@ -186,6 +186,7 @@ class StepReporter:
         await self._checkpoints.keep_saving(sandbox, step, paused)
 
     async def _write_input(self, sandbox: Sandbox) -> None:
+        """Fetches the step's input and writes it to a read-only file, unless that file exists."""
         path = (await self.runtime.step_directory(sandbox)).path / INPUT
         if not await asyncio.to_thread(os.path.lexists, path):
             text = await self.input_of(sandbox.replica_id)
@@ -262,6 +263,7 @@ class StepReporter:
         return count
 
     async def _location(self, key_id: str, bucket: str, prefix: str) -> S3Location:
+        """Returns the S3 location at the node's gateway, after fetching the key's secret with retries."""
         return S3Location(
             endpoint=await self.gateway(),
             bucket=bucket,
@@ -274,6 +276,7 @@ class StepReporter:
     async def _upload(
         self, replica_id: str, step: StepAttempt, prefix: str, objects: Mapping[str, bytes], directory: Path | None
     ) -> None:
+        """Uploads the objects and the directory's files below the prefix, with a limited number of tries."""
         location = await self._location(STEP_KEY_PREFIX + replica_id, step.bucket, prefix)
         check = pb.GetStepInputRequest(replica_id=replica_id, check_only=True)
 

@@ -55,6 +55,7 @@ def regular(parent: int, name: str) -> Iterator[int]:
 
 
 def remove(parent: int, name: str) -> None:
+    """Deletes the directory tree of that name below the parent, and ignores errors."""
     remove_tree(name, dir_fd=parent, ignore_errors=True)
 
 

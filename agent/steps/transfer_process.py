@@ -56,6 +56,7 @@ def _answer(order: dict[str, object], data: Sequence[bytes]) -> None:
 
 
 def main() -> None:
+    """Reads orders and their data from stdin until it ends, and runs each in a thread."""
     os.umask(0o022)  # the step may run as any user
     for line in sys.stdin.buffer:
         order = json.loads(line)

@@ -58,6 +58,7 @@ class Transfers:
             raise error
 
     async def aclose(self) -> None:
+        """Ends the transfer process, if one is running."""
         if self._process is not None:
             await self._end(self._process)
 
@@ -89,6 +90,7 @@ class Transfers:
             answer.set_result(Unavailable(what, reason="UploadInterrupted"))
 
     def _kill(self, process: asyncio.subprocess.Process) -> None:
+        """Kills the process without waiting for it, and forgets it if it is the current one."""
         self._process = None if self._process is process else self._process
         with contextlib.suppress(ProcessLookupError):
             process.kill()

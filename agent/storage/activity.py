@@ -17,6 +17,7 @@ class Activity:
         self._running += 1
 
     def __exit__(self, *_: object) -> None:
+        """Counts one piece of work as finished, and restarts the idle time."""
         self._running -= 1
         self.touch()
 

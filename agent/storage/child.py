@@ -26,6 +26,7 @@ _MEMORY_KIB: Final = re.compile(r"^(?:RssAnon|RssShmem|VmSwap):\s*(\d+)", re.MUL
 
 class Child:
     def __init__(self, process: asyncio.subprocess.Process) -> None:
+        """Starts the task that reads the process's reports until it exits."""
         assert process.stdin is not None
         assert process.stdout is not None
         self.pid = process.pid

@@ -53,6 +53,7 @@ class Connection:
         return found
 
     def explain(self, error: BaseException) -> CloudlessError:
+        """Converts a gRPC error to a CloudlessError; any other error becomes a closed connection."""
         if isinstance(error, grpc.aio.AioRpcError):
             return error_from_rpc(error, credentials=self.credentials, now_ms=self._clock.now_ms())
         return Unavailable(f"the connection to coordinator {self.address} was closed", reason="StreamClosed")
@@ -67,6 +68,7 @@ class CoordinatorClient:
         self._clock = clock
 
     async def call(self, method: str, request: Any) -> Any:
+        """Calls the RPC with one request id, and retries unavailability with backoff for a limited time."""
         metadata: tuple[tuple[str, str], ...] = ((REQUEST_ID_METADATA, secrets.token_hex(16)),)
         clock, backoff = self._clock, Backoff(first_s=0.05, max_s=1.0)
         sent_ms, sent_at_ms = clock.monotonic_ms(), clock.now_ms()

@@ -121,6 +121,7 @@ class GatewayTls:
 
 
 def hosts_of(endpoints: Sequence[str]) -> tuple[str, ...]:
+    """Returns the distinct host names of the endpoint URLs, in order."""
     return tuple(dict.fromkeys(urlsplit(url).hostname or "" for url in endpoints))
 
 

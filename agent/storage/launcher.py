@@ -109,6 +109,7 @@ class StorageLauncher:
             self._role_assigned.set()
 
     def features(self, capacity_bytes: int) -> tuple[Feature, ...]:
+        """Returns the node's storage and holder features, each with the reason if it is unavailable."""
         if problem := support.missing() or self._problem:
             return Feature(STORAGE_FEATURE, False, problem), Feature(HOLDER_FEATURE, False, "no storage process")
         holds = capacity_bytes > 0 and bool(self._config.storage.listen)
@@ -145,6 +146,7 @@ class StorageLauncher:
         return await self._process.call(request)
 
     async def refresh_metrics(self) -> None:
+        """Asks the storage process for its metrics, if it is running."""
         if self._process is not None and self._process.child is not None:
             await self._process.child.refresh_metrics()
 
@@ -222,6 +224,7 @@ class StorageLauncher:
                 await self._local_socket(BRIDGE, str(gateway(subnet).ip))
 
     async def _open_firewall(self) -> None:
+        """Publishes the chunk port to the subnets, and allows it and the S3 listeners in the firewall."""
         chunk_port = self._bound.get(CHUNKS, ("", 0))[1]
         if self.subnets is not None:
             self.subnets.serve_chunks(chunk_port)
@@ -230,6 +233,7 @@ class StorageLauncher:
             await self.firewall.allow(s3, chunk_port=chunk_port)
 
     async def _local_socket(self, role: str, host: str) -> socket.socket:
+        """Returns the local S3 listener for this host, and opens or adopts it on first use."""
         async with self._opening:
             if host not in self._local:
                 address = endpoint(host, self._config.storage.s3_local_port)

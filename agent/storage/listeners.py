@@ -27,6 +27,7 @@ TAKEN: Final = ".taken"  # key suffix in that file for a role's configured port 
 
 
 def remembered_ports(data_dir: Path) -> dict[str, int]:
+    """Returns the saved valid ports by role, or nothing if their file is missing or malformed."""
     with contextlib.suppress(OSError, ValueError, TypeError, AttributeError):
         found = json.loads((data_dir / PORTS_FILE).read_bytes())
         return {role: port for role, port in found.items() if isinstance(port, int) and 0 < port < 65536}

@@ -98,6 +98,7 @@ class StorageNode:
             self._load_gateway()
 
     def _open_store(self) -> LocalStore:
+        """Opens the chunk directory as a LocalStore, with the handed-over sizes if the disk is the same."""
         directory = ChunkDirectory(
             Path(self._setup.data_dir) / layout.DIRECTORY,
             trust_domain=self._credentials.trust_domain,
@@ -111,6 +112,7 @@ class StorageNode:
         return LocalStore(directory, self, lambda: self._view.ticket, counted=self._resumed is not None)
 
     def _load_gateway(self) -> S3Gateway:
+        """Imports and creates the S3 gateway, keeps it, and returns it."""
         from cloudless.agent.storage.s3.gateway import S3Gateway  # most holders never get an S3 request
 
         token = partial(read_token, Path(self._setup.data_dir))
@@ -281,6 +283,7 @@ class StorageNode:
             self._view.report_due.set()
 
     async def _snapshot(self, bucket: str) -> None:
+        """Takes one snapshot of the bucket, pauses, and then removes it from the running ones."""
         from cloudless.agent.storage.snapshots.runner import SnapshotRun  # most nodes never need it
 
         try:

@@ -36,6 +36,7 @@ class OnDemand:
         self.ended = asyncio.create_task(self._run())  # returns why the process failed, or raises OSError
 
     def tell(self, orders: Orders) -> None:
+        """Keeps the orders, and passes them to the storage process or the standby, whichever exists."""
         self._orders = orders
         for part in (self.child, self._standby):
             if part is not None:
@@ -89,6 +90,7 @@ class OnDemand:
                 await self.child.stop()
 
     async def _start(self, cause: str) -> Child:
+        """Starts the storage process with the sockets and the standby's handover, and sends it its orders."""
         handover, accepted = self._standby.hand_over() if self._standby is not None else (None, [])
         try:
             numbers = tuple(connection.fileno() for connection in accepted)

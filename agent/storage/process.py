@@ -54,6 +54,7 @@ class _OwnMetrics:
 
 
 def _send(message: Report) -> None:
+    """Writes the report to stdout for the agent, and ignores a failure."""
     with contextlib.suppress(OSError):
         sys.stdout.buffer.write(orders.line(message))
         sys.stdout.buffer.flush()
@@ -87,6 +88,7 @@ def _limit_allocations(memory_limit_bytes: int) -> None:
 
 
 async def _run() -> None:
+    """Reads the setup and orders from stdin, and runs the node until it is idle or stdin ends."""
     loop, lines = asyncio.get_running_loop(), asyncio.StreamReader(orders.LINE_BYTES_MAX)
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
     if not (line := await lines.readline()):
@@ -103,6 +105,7 @@ async def _run() -> None:
     _send(Report(loaded=True))
 
     async def answer(call: Call) -> None:
+        """Runs one chunk call, and reports its answer or error to the agent."""
         try:
             _send(Report(number=call.number, answer=await node.chunk_call(call.request)))
         except CloudlessError as error:

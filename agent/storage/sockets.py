@@ -34,6 +34,7 @@ def split(address: str) -> tuple[str, int]:
 
 
 def open_listener(host: str, port: int, *, free_bind: bool = False) -> socket.socket:
+    """Returns a listening TCP socket; an empty host or `::` means all addresses of both families."""
     if host in ("", "::"):
         host = "::" if socket.has_dualstack_ipv6() else "0.0.0.0"  # noqa: S104 (as configured)
     listener = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_STREAM)

@@ -43,6 +43,7 @@ class Standby:
     """Stands in for the storage process from its creation until `close`. The sockets of `setup` must stay open."""
 
     def __init__(self, setup: Setup, orders: Orders, handover: Handover) -> None:
+        """Resumes the session and probing, and watches for requests and events that need the process."""
         self.needed: asyncio.Future[str] = asyncio.get_running_loop().create_future()  # with the cause
         self._setup, self._orders, self._handover = setup, orders, handover
         self._credentials = orders.credentials()
@@ -107,6 +108,7 @@ class Standby:
         return msgspec.structs.replace(self._handover, view=self._view.whole().SerializeToString()), accepted
 
     async def close(self) -> None:
+        """Closes the pending pings and the peers' connections, and cancels all watching tasks."""
         for connection in self._pings.hand_over() if self._pings is not None else ():
             connection.close()
         self._peers.close()

@@ -26,6 +26,7 @@ class TlsListener:
     """Accepts TLS connections on `listener`, a listening socket that it owns. Create it in the running loop."""
 
     def __init__(self, listener: socket.socket, protocol: Callable[[], asyncio.Protocol], tls: ssl.SSLContext) -> None:
+        """Starts accepting connections on the listener, which is closed when accepting ends."""
         self._protocol, self._tls = protocol, tls
         self._pending: dict[socket.socket, str] = {}  # client addresses, oldest connection first
         self._handshakes = TaskSet()
@@ -52,6 +53,7 @@ class TlsListener:
         self._handshakes.spawn(self._shake_hands(connection))
 
     async def _accept(self, listener: socket.socket) -> None:
+        """Accepts connections forever and starts their handshakes, pausing after an error."""
         while True:
             try:
                 connection, address = await accept(listener)
@@ -61,6 +63,7 @@ class TlsListener:
             self.adopt(connection, address[0])
 
     async def _shake_hands(self, connection: socket.socket) -> None:
+        """Completes the TLS handshake and attaches the protocol, ignoring failures, and frees the slot."""
         try:
             with contextlib.suppress(OSError):  # the transport has closed the socket
                 connection.setblocking(False)

@@ -19,6 +19,7 @@ _NEW_CLIENT_S: Final = 5.0  # a new node may connect before the map that lists i
 
 
 def boottime_ms() -> int:
+    """Returns the time since boot, including time in suspend."""
     return time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1_000_000
 
 

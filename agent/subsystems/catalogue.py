@@ -120,6 +120,7 @@ class Subsystems:
         self.all.append(Subsystem(name, lambda: _Jobs(jobs), changed=self._node.subsystems_changed))
 
     def _why_no_cgroup_limits(self) -> str:
+        """Returns and logs why cgroup limits cannot be set on this node, or returns "" if they can."""
         if cause := ParentCgroup(self._node.config.runtime.cgroup_prefix).why_no_limits():
             log.warning("node.not_limited", cause=cause)
         return f"{ANDROID} cgroups" if cause and self._node.conditions.is_phone else cause

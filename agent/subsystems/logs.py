@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
 class Logs:
     def __init__(self, node: Node) -> None:
+        """Builds the log watcher, follower, recorder, last-lines reporter and archive sender."""
         config, calls = node.config, node.calls
         self._node = node
         self.watcher = LogWatcher(max_bytes=config.runtime.log_max_bytes)
@@ -53,6 +54,7 @@ class Logs:
         return push.failing(self._follower.outboxes)
 
     def jobs(self) -> list[Job]:
+        """Returns the jobs that rotate, prune, follow, push and archive logs, and report last lines."""
         node = self._node
         return [
             self.watcher.run,

@@ -199,6 +199,7 @@ class Node:
         )
 
     def _features(self, object_bytes: int) -> list[Feature]:
+        """Returns the features that storage, the offline keeper, the overlay and the subsystems report."""
         overlay = self.network.overlay
         return [
             *self.storage.features(object_bytes),
@@ -463,6 +464,7 @@ class Node:
         )
 
     def storage_facts(self) -> NodeFacts:
+        """Returns the node's current credentials, addresses, capacity and mesh state for object storage."""
         overlay = self.network.overlay
         return NodeFacts(
             credentials=self.credentials(),
@@ -538,6 +540,7 @@ class Node:
         )
 
     async def _connect(self, address: str) -> Stream:
+        """Opens a session stream to the coordinator at the address, by the route that the tunnel picks."""
         target = await self.tunnel.route(address)
         return Connection(address, self.credentials(), self.clock, target=target, on_error=self.tunnel.notice).connect()
 

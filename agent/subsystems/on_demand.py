@@ -38,6 +38,7 @@ class DiskOnDemand:
             part.disk.assign(volumes)
 
     async def scan(self) -> Sequence[StoredVolume]:
+        """Returns the stored volumes, without loading the subsystem if there is nothing to report."""
         if self._volumes.loaded is None and not self._untold and not has_entries(self._directory):
             return ()
         return await self._disk().scan()
@@ -74,13 +75,16 @@ class RecorderOnDemand:
     logs: Subsystem[Logs]
 
     async def starting(self, replica_id: str, container: str, attempt: int) -> None:
+        """Tells the log recorder that a container is about to start, if the subsystem can be loaded."""
         if (part := self.logs.if_possible()) is not None:
             await part.recorder.starting(replica_id, container, attempt)
 
     def started(self, replica_id: str, container: str) -> None:
+        """Tells the log recorder that a container has started, if the subsystem can be loaded."""
         if (part := self.logs.if_possible()) is not None:
             part.recorder.started(replica_id, container)
 
     async def removing(self, replica_id: str, assignment: Assignment | None) -> None:
+        """Tells the log recorder that a replica is being removed, if the subsystem can be loaded."""
         if (part := self.logs.if_possible()) is not None:
             await part.recorder.removing(replica_id, assignment)

@@ -152,6 +152,7 @@ class Subsystem(Generic[PartT]):
 
 
 def _first_error_message(error: BaseException) -> str:
+    """Returns the message, or else the type's name, of the error or of a group's first leaf."""
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return str(error) or type(error).__name__

@@ -193,6 +193,7 @@ class PressureWatch:
         return removed > 0 or not disk().low
 
     def limits(self) -> Limits:
+        """Returns the pressure thresholds from the settings, with the owner's current battery floor."""
         config = self.config
         return Limits(
             memory_bytes=config.memory_bytes,
@@ -283,6 +284,7 @@ class PressureWatch:
         return True
 
     async def _memory_of(self, replica_id: str, assignment: Assignment) -> int:
+        """Returns the total memory bytes of the replica's containers, skipping those that do not answer."""
         total = 0
         for container in all_containers(assignment.spec):
             try:
@@ -306,6 +308,7 @@ def _is_unlimited(container: Container) -> bool:
 
 
 def _describe_use(unit: str, chosen: Candidate) -> str:
+    """Returns a phrase with the candidate's inodes, or with its use and request in MiB."""
     if unit == "inodes":
         return f"it uses {chosen.used_bytes} inodes"
     return f"it uses {chosen.used_bytes / 2**20:.0f}Mi of {unit}, {chosen.requested_bytes / 2**20:.0f}Mi requested"

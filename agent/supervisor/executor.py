@@ -111,6 +111,7 @@ class EffectExecutor:
         await self.freezer.close()
 
     def _carry_out(self, replica_id: str, local: LocalReplica, effect: m.Effect) -> None:
+        """Performs one effect: starts operations and probes as tasks, and reports or saves at once."""
         match effect:
             case m.Observe():
                 self.resyncer.mark(replica_id)
@@ -233,6 +234,7 @@ class EffectExecutor:
         return preparing.result()
 
     async def _await_gpus(self, assignment: Assignment, tell: Callable[[str, str], None]) -> None:
+        """Waits until no other replica blocks the GPUs, passing each obstacle and its end to `tell`."""
         told = ""
         while (obstacle := gpu_obstacle(assignment, (local.state for local in self.replicas.values()))) or told:
             if obstacle == told:
@@ -242,6 +244,7 @@ class EffectExecutor:
                 tell(obstacle and DEVICE_IN_USE, obstacle)
 
     async def _probe(self, replica_id: str, check: m.RunProbe) -> None:
+        """Runs one probe and posts its redacted result, unless the replica has no assignment."""
         local = self.replicas.get(replica_id)
         assignment = local.state.assignment if local else None
         if assignment is None:
@@ -251,6 +254,7 @@ class EffectExecutor:
         self._post_redacted(replica_id, m.ProbeFinished(check.container, check.attempt, check.kind, ok, detail), mask)
 
     async def _pre_stop(self, replica_id: str, hook: m.RunPreStop) -> None:
+        """Runs the pre-stop hook with a timeout once any freezing has settled, and posts its result."""
         local = self.replicas.get(replica_id)
         assignment = local.state.assignment if local else None
         if assignment is None:

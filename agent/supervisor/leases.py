@@ -188,6 +188,7 @@ class LeaseTracker:
         return min(max((ends_ms - now_ms) / 1000, _POLL_INTERVAL_S_MIN), _POLL_INTERVAL_S)
 
     async def _save_if_due(self, save: Callable[[TimePoint], Awaitable[None]]) -> None:
+        """Saves the time point if the save delay has passed since the last save."""
         if self._boottime() - self._saved_at_ms >= self._save_delay_ms:
             await self._save(save)
 

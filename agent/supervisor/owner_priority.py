@@ -160,6 +160,7 @@ class OwnerPriority:
             self._stale.add(replica_id)
 
     def _allowed_millis(self) -> int:
+        """Returns the millicores that replicas may use now, from the lent CPU and the owner's load."""
         lent_millis = self._lent if self._lent is not None and self._lent > 0 else self.device_millis
         return duty_cycle.allowed_millis(
             lent_millis=lent_millis, device_millis=self.device_millis, owner_load=self._owner_load

@@ -139,6 +139,7 @@ class NetworkProber:
         return True, ""
 
     async def _http(self, probe: HttpProbe, host: str, port: int) -> tuple[bool, str]:
+        """Sends the probe's GET, and returns whether its status is 200 to 399, with a description."""
         tls = self._context() if probe.scheme.upper() == "HTTPS" else None
         reader, writer = await asyncio.open_connection(host, port, ssl=tls, limit=_STATUS_LINE_BYTES)
         try:
@@ -216,6 +217,7 @@ class NetworkProber:
 
 
 async def _hang_up(writer: asyncio.StreamWriter) -> None:
+    """Aborts the connection and waits until it has closed, ignoring OS errors."""
     # Abort instead of closing: a peer that never answers the TLS shutdown would hold up a task.
     writer.transport.abort()
     with contextlib.suppress(OSError):
@@ -223,6 +225,7 @@ async def _hang_up(writer: asyncio.StreamWriter) -> None:
 
 
 async def _grpc(probe: GrpcProbe, host: str, port: int, *, place: str) -> tuple[bool, str]:
+    """Calls the gRPC health check without TLS, and returns whether it is SERVING, with a description."""
     import grpc
     import grpc.aio
 

@@ -462,6 +462,7 @@ class Supervisor:
         count_containers(local.state for local in self._replicas.values())
 
     def _forget_facts(self, replica_id: str) -> None:
+        """Deletes the replica's saved facts from memory and from the journal."""
         self._facts.pop(replica_id, None)
         self._journal.forget(replica_id)
 
@@ -506,6 +507,7 @@ class Supervisor:
             local.timer = asyncio.get_running_loop().call_later(delay_s, self._post, replica_id, m.TimerFired())
 
     def _trace_of(self, replica_id: str) -> str | None:
+        """Returns the trace parent of the replica, or None if it is not known here."""
         local = self._replicas.get(replica_id)
         return local.trace.parent if local else None
 

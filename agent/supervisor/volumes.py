@@ -96,6 +96,7 @@ class Volumes:
         self._changed = asyncio.Event()  # set and cleared immediately, to wake waiting starts
 
     def assign(self, volumes: Sequence[AssignedVolume]) -> None:
+        """Replaces the assigned volumes if they differ, clears changed ones' errors, and wakes the loop."""
         assigned = {volume.uid: volume for volume in volumes}
         if assigned != self._assigned:
             self._errors = {
@@ -117,6 +118,7 @@ class Volumes:
         return bool(self._errors)
 
     def assign_tasks(self, tasks: Sequence[VolumeTask]) -> None:
+        """Replaces the assigned volume tasks, and signals the change."""
         self.tasks = {task.id: task for task in tasks}
         self.replicas_changed()
 

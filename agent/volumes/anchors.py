@@ -56,6 +56,7 @@ def mounts() -> list[Mount]:
 
 
 def is_mounted(path: Path) -> bool:
+    """Returns whether the path itself is a mount point in the mount table."""
     return any(mount.point == str(path) for mount in mounts())
 
 
@@ -119,6 +120,7 @@ def _identified(descriptor: int, mount: Mount) -> Anchor:
 
 
 def _differ(one: Anchor, other: Anchor) -> bool:
+    """Returns whether the fsids differ, or, if neither has one, whether two known UUIDs differ."""
     if one.fsid or other.fsid:
         return one.fsid != other.fsid
     return bool(one.uuid and other.uuid and one.uuid != other.uuid)

@@ -235,6 +235,7 @@ def write_ledger(data: Path, ledger: Ledger) -> None:
 
 
 def read_ledger(data: Path) -> Ledger:
+    """Returns the ledger stored beside the data directory, or an empty one if there is none."""
     path = data.parent / LEDGER
     return json.loads(path.read_bytes()) if path.exists() else {}
 
@@ -261,6 +262,7 @@ def verdicts(root: int, ledger: Ledger, digests: Mapping[str, str], *, workload:
 
 
 def is_uploaded(ledger: Ledger, name: str, found: frozenset[str]) -> bool:
+    """Returns whether any source in the ledger records the file with one of the `found` digests."""
     return any(files.get(name) in found for files in ledger.values())
 
 

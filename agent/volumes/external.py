@@ -52,6 +52,7 @@ class _Record:
 
 
 async def no_secrets(namespace: str, name: str) -> Mapping[str, bytes]:
+    """Always raises FailedPrecondition, as the secret source of a node that has none yet."""
     raise FailedPrecondition(f"cannot fetch secret {namespace}/{name} yet", reason="SecretUnavailable")
 
 
@@ -77,6 +78,7 @@ class ExternalVolumes:
         self._watched: dict[str, ExternalMount] = {}
 
     def assign(self, volumes: Sequence[AssignedVolume]) -> None:
+        """Replaces the assigned volumes with those that are directories or shares, mounting nothing."""
         self._loop = asyncio.get_running_loop()
         self._assigned = {volume.uid: volume for volume in volumes if volume.directory or volume.share}
 
@@ -84,6 +86,7 @@ class ExternalVolumes:
         return uid in (self._assigned or ()) or uid in self._records
 
     def is_read_only(self, uid: str) -> bool:
+        """Returns whether the volume is assigned and its directory or share is read-only."""
         volume = (self._assigned or {}).get(uid)
         return volume is not None and _place(volume).read_only
 
@@ -106,6 +109,7 @@ class ExternalVolumes:
         return [directory / name for directory in directories if directory.exists() for name in os.listdir(directory)]
 
     def scan(self) -> list[StoredVolume]:
+        """Examines every external volume on record, and reports a failure as that volume's error."""
         found = []
         with self._lock:
             for uid in self._uids():
@@ -137,6 +141,7 @@ class ExternalVolumes:
                 remove_tree(self.directory(uid))
 
     def unmount_all(self) -> None:
+        """Releases the mounts of all external volumes, and removes their parent directory if empty."""
         with self._lock:
             for uid in self._uids():
                 self._release(uid)
@@ -225,6 +230,7 @@ class ExternalVolumes:
         return sorted(record.parent.name for record in self._root.glob(f"*/{_RECORD}"))
 
     def _record(self, uid: str) -> _Record:
+        """Returns the volume's cached record; raises OSError if it is missing, damaged or too new."""
         if uid not in self._records:
             path = self.directory(uid) / _RECORD
             try:

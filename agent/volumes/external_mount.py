@@ -61,6 +61,7 @@ class ExternalMount:
     was_writable: bool  # running replicas may have it mounted so
 
     def __post_init__(self) -> None:
+        """Initializes the state, and starts the thread that checks the mount."""
         self._condition: Condition | None = None
         self._changed = threading.Condition()
         self._began = self._ended = 0  # numbers of checks
@@ -98,6 +99,7 @@ class ExternalMount:
         return Condition(f"{self.place} does not answer", absent=self._condition is not None and self._condition.absent)
 
     def _run(self) -> None:
+        """Checks the mount at intervals or on demand, and publishes each result, until it is closed."""
         interval_s = self.timing.share_s if isinstance(self.place, VolumeShare) else self.timing.directory_s
         while not self._is_closed:
             with self._changed:
@@ -150,6 +152,7 @@ class ExternalMount:
                 raise Absent(f"{real} was replaced, and is mounted again")
 
     def _mount_share(self, share: VolumeShare) -> None:
+        """Mounts the share unless it is mounted; a recently refused login fails without a new attempt."""
         if anchors.is_mounted(self.directory / DATA):
             return
         self._login = credentials = self._credentials(share)
@@ -162,6 +165,7 @@ class ExternalMount:
             raise
 
     def _credentials(self, share: VolumeShare) -> Mapping[str, bytes]:
+        """Returns the share's secret, which it caches for a while, or an empty mapping without one."""
         if share.secret and (self._secret is None or time.monotonic() - self._secret[1] > self.timing.secret_s):
             self._secret = self.credentials(), time.monotonic()
         return self._secret[0] if self._secret else {}

@@ -105,6 +105,7 @@ def _close(held: Held) -> None:
 
 
 def _size_bytes(held: Held) -> int:
+    """Returns the total apparent size of the held clones, or 0 if any cannot be read."""
     with contextlib.suppress(OSError):
         return sum(os.fstat(clone).st_size for clone in held.clones.values())
     return 0  # the file system has failed, which the watcher finds too

@@ -37,6 +37,7 @@ class Progress:
 
 
 def is_importing(data: Path) -> bool:
+    """Returns whether the marker of an unfinished import exists beside the data directory."""
     return (data.parent / IMPORTING).exists()
 
 
@@ -131,11 +132,13 @@ def _discard(data: Path) -> None:
 
 
 def discard(directory: Path) -> None:
+    """Deletes the directory with all its contents, if it exists."""
     if directory.exists():
         remove_tree(directory)
 
 
 def _require_replaceable(data: Path, may_replace: bool) -> None:
+    """Raises FailedPrecondition if the volume has files and may not be replaced."""
     if not may_replace and not is_empty(data):
         raise FailedPrecondition("the volume already has files", reason="VolumeNotEmpty", remedy=_REPLACE)
 

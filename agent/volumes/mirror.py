@@ -98,6 +98,7 @@ def _check(staging: int, digests: Mapping[str, str], ledger: Ledger) -> None:
 
 
 def _is_same(staging: int, staged: str, root: int, name: str) -> bool:
+    """Returns whether the staged file and the volume's have equal bytes; False on any OS error."""
     try:
         with copy_from.opened_file(staging, staged) as one, copy_from.opened_file(root, name) as other:
             while (data := os.read(one, _READ_BYTES)) == os.read(other, _READ_BYTES):

@@ -206,6 +206,7 @@ class Pool:
         self._blocks, self._repair_at_s = self._image.stat().st_blocks, time.monotonic() + _REPAIR_INTERVAL_S
 
     def _capacity_bytes(self) -> int:
+        """Returns the total size of the pool's file system, less its ballast file."""
         usage = os.statvfs(self._volumes)
         return usage.f_blocks * usage.f_frsize - self._ballast.stat().st_size
 

@@ -38,6 +38,7 @@ class Records:
         self._known: dict[str, Record] = {}
 
     def directory(self, uid: str) -> Path:
+        """Returns the path of the volume's directory, and raises OSError for a malformed uid."""
         if not UID.fullmatch(uid):
             raise OSError(errno.EINVAL, f"{uid!r:.80} is not a volume uid")
         return self._root / uid
@@ -49,6 +50,7 @@ class Records:
         self._known.pop(uid, None)
 
     def get(self, uid: str) -> Record:
+        """Returns the volume's cached record; raises OSError if it is missing, damaged or too new."""
         if uid not in self._known:
             path = self.directory(uid) / _FILE
             try:

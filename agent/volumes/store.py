@@ -356,6 +356,7 @@ class VolumeStore:
                 images.allocate(self.root / uid / _IMAGE, image.st_size)
 
     def _create(self, volume: AssignedVolume) -> None:
+        """Builds the volume in a temporary directory and renames it into place, unless it exists."""
         with self._locks[volume.uid]:
             directory, partial = self.directory(volume.uid), self.root / f"{_UNFINISHED}{volume.uid}"
             if directory.exists():
@@ -461,6 +462,7 @@ class VolumeStore:
             self._pool.remove_if_empty()
 
     def _remove_unfinished(self, uid: str) -> None:
+        """Unmounts and deletes what an interrupted creation of the volume has left, if anything."""
         if (directory := self.root / f"{_UNFINISHED}{uid}").exists():
             images.unmount(directory)
             in_pool = (directory / _OWN).exists() or not os.path.lexists(directory / _IMAGE)
@@ -538,6 +540,7 @@ class VolumeStore:
             images.allocate(image, size_bytes)
 
     def _check_space(self, more_bytes: int) -> None:
+        """Checks that there is space for this many more bytes, counting thin volumes by their usage."""
         thin_bytes = sum(self._usage.used_bytes.get(uid, 0) for uid in self._records.thin_uids())
         self._space.check(more_bytes, thin_bytes=thin_bytes, pool_free_bytes=self._pool.free_bytes())
 

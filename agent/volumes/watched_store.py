@@ -68,10 +68,12 @@ class WatchedStore:
         return [self._with_health(volume) for volume in self._found]
 
     async def create(self, volume: AssignedVolume) -> None:
+        """Creates the volume in the underlying store, provided that no scan is running."""
         self._require_no_scan()
         await self._store.create(volume)
 
     async def record_epoch(self, uid: str, epoch: int) -> None:
+        """Records the volume's epoch in the underlying store, provided that no scan is running."""
         self._require_no_scan()
         await self._store.record_epoch(uid, epoch)
 
@@ -79,11 +81,13 @@ class WatchedStore:
         await self._store.mark(uid, generation)
 
     async def grow(self, uid: str, size_bytes: int, *, in_use: bool) -> None:
+        """Grows the volume, provided that no scan is running, and forgets its disk probe."""
         self._require_no_scan()
         await self._store.grow(uid, size_bytes, in_use=in_use)
         self._probes.pop(uid, None)  # it may have another device now
 
     async def delete(self, uid: str) -> None:
+        """Deletes the volume, provided that no scan is running, and forgets when it last failed."""
         self._require_no_scan()
         await self._store.delete(uid)
         self._failed_at_s.pop(uid, None)

@@ -127,6 +127,7 @@ class UdpSocket:
 
 
 def has_ipv6() -> bool:
+    """Returns whether an IPv6 socket can be bound on this host."""
     try:
         with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as probe:
             probe.bind(("::", 0))

@@ -74,6 +74,7 @@ class Window:
             return new
 
     def close(self) -> None:
+        """Marks the window as closed, and wakes all waiting senders."""
         with self._changed:
             self._closed = True
             self._changed.notify_all()

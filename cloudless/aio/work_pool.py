@@ -113,6 +113,7 @@ class _Pool:
             return await asyncio.shield(future)
 
     def _forget(self, share: str, future: asyncio.Future[object]) -> None:
+        """Clears the share's running work if it is this future, and marks its exception as retrieved."""
         if self._running.get(share) is future:
             del self._running[share]
         future.exception()  # else asyncio logs the failure of abandoned work

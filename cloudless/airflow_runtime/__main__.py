@@ -10,6 +10,7 @@ from . import environment, workspace
 
 
 def main() -> int:
+    """Prepares the workspace, imports Airflow, and returns the exit status of the named command."""
     # Process 1 ignores a signal without a handler, and a container that started early is stopped if it is not needed.
     signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
     try:

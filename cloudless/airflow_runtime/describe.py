@@ -188,6 +188,7 @@ def _stated(item: object, *names: str) -> list[str]:
 
 
 def _timetable(dag: Any) -> dict[str, object]:
+    """Returns the description of the DAG's schedule, assets and mappers; empty if it is implicit."""
     if timetables.is_implicit(dag):
         return {}
     timetable = dag.timetable
@@ -219,6 +220,7 @@ def _condition(asset: object) -> dict[str, object]:
 
 
 def _assets(items: Iterable[object]) -> list[dict[str, object]]:
+    """Returns the descriptions of the assets, aliases and references among the items."""
     known = (item for item in items if isinstance(item, Asset | AssetAlias) or type(item).__name__.endswith("Ref"))
     return [_condition(asset) for asset in known]
 

@@ -87,6 +87,7 @@ def milliseconds(date: Any) -> int:
 
 
 def instances(run: Any) -> list[Any]:
+    """Fetches the task instances of the run from the fabric."""
     return list(call("Airflow", "ListTaskInstances", run=run.run.id).instances)
 
 

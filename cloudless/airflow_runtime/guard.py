@@ -138,6 +138,7 @@ def _cause(status: int, *, was_short: bool) -> tuple[str, str]:
 
 
 def _oom_kills() -> int:
+    """Returns the `oom_kill` count of the first readable counter file, or 0 without one."""
     for path in _OOM_COUNTS:
         with contextlib.suppress(OSError, ValueError):
             words = Path(path).read_text().split()

@@ -30,6 +30,7 @@ _PASSWORD_MIN = 5
 
 
 def main(arguments: Sequence[str]) -> int:
+    """Runs `describe`, masks secrets in its output, adds the settings read, and returns its status."""
     given = json.load(sys.stdin.buffer)
     secrets = {name: os.environ[name] for name in given["confidential"] if name in os.environ}
     sys.stdin = io.TextIOWrapper(io.BytesIO(json.dumps(given["variables"]).encode()))

@@ -63,5 +63,6 @@ def _lost_triggers(own: Supervisor, space: Workspace) -> Iterator[dict[str, obje
 
 
 def _rerun_command(run: int, tasks: Iterable[str]) -> str:
+    """Returns, in backticks, the command line that reruns the run from these tasks."""
     steps = "".join(f" --from {step_name(task)}" for task in sorted(tasks))
     return f"`cloudlessctl -n {os.environ['CLOUDLESS_NAMESPACE']} workflow rerun run/{run}{steps}`"

@@ -30,4 +30,5 @@ def variable_key(name: str) -> str:
 
 
 def variable_name(key: str) -> str:
+    """Returns the Airflow variable's name for a stored key, unescaping one that starts with `_-`."""
     return unquote(key[2:].replace("_", "%")) if key.startswith("_-") else key

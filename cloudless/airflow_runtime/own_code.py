@@ -30,6 +30,7 @@ class _Finder:
     """Finds the modules of one of the project's directories: in the image, or else those that tasks have written."""
 
     def __init__(self, directory: str) -> None:
+        """Sets up a finder for the directory, or raises ImportError if the image has no copy of it."""
         if not os.path.isdir(_in_image(directory)):
             raise ImportError
         self._directory, self._written = directory, FileFinder(directory, (SourceFileLoader, [".py"]))
@@ -48,6 +49,7 @@ class _Finder:
 
 
 def install() -> None:
+    """Puts the finder first in `sys.path_hooks` and clears the importer cache, unless it is there."""
     if _Finder not in sys.path_hooks:
         sys.path_hooks.insert(0, _Finder)
         sys.path_importer_cache.clear()

@@ -67,6 +67,7 @@ def described(mapper: Any) -> dict[str, object]:
 
 
 def _mapper(mapper: Any) -> dict[str, object]:
+    """Returns a partition mapper's description, and raises Unsupported for an unknown kind."""
     kind = _kind(mapper, "Mapper")
     if kind.startswith("StartOf"):
         zone = getattr(mapper, "_timezone", None) or mapper.timezone

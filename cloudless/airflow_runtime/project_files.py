@@ -172,6 +172,7 @@ class ProjectFiles:
             shared_directory(target)
 
     def _copy(self, name: str) -> None:
+        """Atomically copies one project file into the workspace; for a `.py`, deletes the `__pycache__`."""
         target, partial = self._target / name, self._own / "partial"
         partial.unlink(missing_ok=True)
         shutil.copy(self._source / name, partial, follow_symlinks=False)
@@ -209,6 +210,7 @@ def _is_older(record: dict[str, Any], version: Version) -> bool:
 
 
 def _size_and_mtime(path: Path) -> list[int]:
+    """Returns [size, mtime in nanoseconds] without following a link, or [] if the path is missing."""
     try:
         found = path.lstat()
     except (FileNotFoundError, NotADirectoryError):
@@ -217,6 +219,7 @@ def _size_and_mtime(path: Path) -> list[int]:
 
 
 def _digest(path: Path) -> str:
+    """Returns a file's SHA-256 and executable bit, a link's target, or "" for anything else."""
     if path.is_symlink():
         return f"link {path.readlink()}"
     if not path.is_file():

@@ -19,6 +19,7 @@ _DECORATORS = "airflow.sdk.definitions._internal.decorators"
 
 
 def import_airflow() -> None:
+    """Imports Airflow's task runner with slow parts stubbed or deferred, and sets up its settings."""
     load = yaml.load
     yaml.load = _reading_settings_once(load)
     pydantic.BaseModel.model_config["defer_build"] = True  # a task uses a few of 150 models
@@ -67,6 +68,7 @@ def _reading_settings_once(load: Any) -> Any:
 
 
 def _module(name: str, **members: object) -> ModuleType:
+    """Returns a new module object with these members, without registering it."""
     module = ModuleType(name)
     vars(module).update(members)
     return module

@@ -42,6 +42,7 @@ _SKIPPED = {"error": {"code": "Skipped", "message": "the task was skipped"}}
 
 
 def main(_: Sequence[str]) -> int:
+    """Awaits the input, runs the task in a guarded child, handles its death, and returns the status."""
     configure_logging()
     task_runner.SUPERVISOR_COMMS = Settings()
     legacy.install()

@@ -46,6 +46,7 @@ def text(time: object) -> str:
 
 
 def described(dag: Any) -> dict[str, object]:
+    """Returns the timetable's kind with its cron expression or period, or with its listed runs."""
     timetable = timed(dag)
     if is_listed(timetable):
         return {"kind": type(timetable).__name__, **_listed(dag, core(timetable))}
@@ -118,6 +119,7 @@ def core(timetable: Any) -> Any:
 
 
 def _runs(timetable: Any, start: Any, end: Any = None) -> Iterator[Any]:
+    """Yields the runs from start to end; raises ValueError if they stall or are too many."""
     from airflow.timetables.base import TimeRestriction
 
     limits, last = TimeRestriction(pendulum.instance(start), end and pendulum.instance(end), True), None

@@ -55,6 +55,7 @@ class Rpc(Generic[Request, Response]):
 
     @property
     def descriptor(self) -> Any:
+        """Imports the RPC's generated module, and returns its protobuf method descriptor."""
         file = importlib.import_module(f"cloudless.api.v1.{self._module}").DESCRIPTOR
         return file.services_by_name[f"{self.service}Service"].methods_by_name[self.name]
 

@@ -14,6 +14,7 @@ MIRRORED: Final = "mirrored"  # its digest, from the moment that deletions are f
 
 
 def link_digest(target: str) -> str:
+    """Returns `link:` followed by the hex SHA-256 of a symbolic link's target."""
     return "link:" + hashlib.sha256(os.fsencode(target)).hexdigest()
 
 

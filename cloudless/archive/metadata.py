@@ -63,6 +63,7 @@ def restore(descriptor: int, entry: Entry) -> None:
 
 
 def _remove_inherited_acl(path: str, kind: str) -> None:
+    """Removes the path's access or default ACL, and ignores a missing or unsupported one."""
     try:
         os.removexattr(path, f"system.posix_acl_{kind}")
     except OSError as error:

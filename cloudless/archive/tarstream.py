@@ -133,6 +133,7 @@ def header(entry: Entry) -> bytes:
 
 
 def _metadata_records(entry: Entry) -> bytes:
+    """Returns the pax records for the entry's large ids, precise times and extended attributes."""
     records = b""
     for key, number in ((b"uid", entry.uid), (b"gid", entry.gid)):
         if number > _OCTAL_ID_MAX:
@@ -341,6 +342,7 @@ class _Map:
     content (1.0), or in the header and the blocks after it (old GNU)."""
 
     def __init__(self, entry: Entry, block: bytes, pax: dict[str, str]) -> None:
+        """Reads a sparse file's real size and the start of its range map, from a GNU or pax header."""
         self.is_complete = False
         self._entry, self._stored_bytes = entry, entry.size
         self._numbers: list[int] = []  # offset, length, offset, ...
@@ -358,6 +360,7 @@ class _Map:
             raise BadArchive("a sparse file has an unknown format")
 
     def add(self, block: bytes) -> None:
+        """Parses one more block of the sparse map, and raises BadArchive if it has too many ranges."""
         if self._is_old:
             self._add_old(block[:505])
         else:
@@ -403,6 +406,7 @@ def _special(kind: bytes, mode: int, block: bytes) -> int:
 
 
 def _time_ns(text: str) -> int | None:
+    """Parses a pax time in decimal seconds to nanoseconds, or returns None if it is malformed."""
     if (match := _TIME.fullmatch(text)) is None:
         return None
     time_ns = int(match[2]) * 10**9 + int((match[3] or "").ljust(9, "0"))

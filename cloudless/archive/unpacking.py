@@ -169,6 +169,7 @@ class Unpacker:
         parent = self._open(path[:-1])
 
         def make(temporary: str) -> None:
+            """Creates the special file under the temporary name, and restores its metadata."""
             os.mknod(temporary, entry.special | 0o600, 0, dir_fd=parent)
             _restore(parent, temporary, entry)
 
@@ -197,6 +198,7 @@ class Unpacker:
         return path if self.rename is None else (self.rename, *path[1:])
 
     def _write(self, data: bytes) -> None:
+        """Writes the data to the current file, unless it is skipped; a failure discards the file."""
         if self._file is None:
             return  # the entry was skipped
         try:
@@ -243,6 +245,7 @@ class Unpacker:
             self._closed.append((path, mode))
 
     def _symlink(self, path: tuple[str, ...], entry: Entry) -> None:
+        """Creates the symbolic link, or reports it as left out if it must stay inside and does not."""
         target = entry.target
         if self.inward and not _stays_inside(path[1:] if self._one_name else path, target):
             self.report.leave_out("/".join(path), f"a link to {target!r}, which is outside the directory")
@@ -257,6 +260,7 @@ class Unpacker:
         self.report.files += 1
 
     def _hardlink(self, path: tuple[str, ...], target: str) -> None:
+        """Creates the hard link, or a copy where links are denied; with `inward` it is left out."""
         source = self._renamed(parts(target))
         if not source:
             raise BadArchive(f"invalid link target {target!r}")
@@ -268,6 +272,7 @@ class Unpacker:
             parent = self._open(path[:-1])
 
             def link(temporary: str) -> None:
+                """Links the source to the temporary name, or copies it if the system denies links."""
                 try:
                     os.link(source[-1], temporary, src_dir_fd=folder, dst_dir_fd=parent, follow_symlinks=False)
                 except OSError as error:
@@ -369,6 +374,7 @@ class _File:
         self._is_in_place = True
 
     def write(self, data: bytes) -> None:
+        """Writes the data into the file's next ranges, and skips runs of zeros if it finds holes."""
         view = memoryview(data)
         while view:
             while not self._left:
@@ -470,6 +476,7 @@ def _present(parent: int, name: str, otherwise: OSError) -> int:
 
 
 def _refuse_folder(parent: int, name: str) -> None:
+    """Raises IsADirectoryError if a directory of this name exists in `parent`."""
     try:
         status = os.stat(name, dir_fd=parent, follow_symlinks=False)
     except OSError:

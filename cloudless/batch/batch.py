@@ -162,6 +162,7 @@ def _before_waiting(options: MapOptions, observer: Observer) -> None:
 
 
 def _requirement_file_digests(requirements: packages.Requirements | None) -> list[str]:
+    """Returns the digests of the files behind the list of packages, or none without such a list."""
     if requirements is None:
         return []
     from cloudless.batch.software import requirement_files  # it is slow to import, and most batches have no packages

@@ -69,6 +69,7 @@ class Inbox:
             del self._released[path]
 
     def delete(self, groups: Iterable[str]) -> None:
+        """Deletes the directory of each group with all its results, skipping invalid names and errors."""
         for group in filter(artifacts.GROUP.fullmatch, groups):
             shutil.rmtree(self._directory / group, ignore_errors=True)
 

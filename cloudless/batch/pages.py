@@ -105,6 +105,7 @@ def _identity(tree: Tree) -> Hashable:
 
 
 def pieces_of(block: Block) -> tuple[bytes, Extent]:
+    """Returns the block's header bytes and the extent of the file that holds its data."""
     return block.header, Extent(os.path.abspath(block.path), block.offset, block.size)
 
 

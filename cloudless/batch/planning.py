@@ -24,6 +24,7 @@ _PROGRESS_S: Final = 0.1
 
 
 def digest(*parts: object) -> str:
+    """Returns the hex SHA-256 of the parts' deterministic JSON encoding."""
     return hashlib.sha256(msgspec.json.encode(parts, order="deterministic")).hexdigest()
 
 

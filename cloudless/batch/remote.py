@@ -112,6 +112,7 @@ class Remote:
         return spans
 
     def put(self, name: str, part: int, data: bytes) -> None:
+        """Uploads one part of an artifact to the coordinators, and counts its bytes as relayed."""
         request = artifact_pb2.PutArtifactRequest(
             namespace=self.namespace, workflow=self.workflow, name=name, part=part, data=data
         )

@@ -71,11 +71,13 @@ class Page:
 
 
 def _page(run: run_pb2.WorkflowRun, given: _Input) -> Page:
+    """Returns the page of a run, with all of its items still pending."""
     groups = tuple(filter(None, (given.group, artifacts.group_of(run.uid))))
     return Page(run.id, groups, [item.key for item in given.items], set(range(len(given.items))), given.on_demand)
 
 
 def start(remote: Remote, items: list[Item], group: str, *, on_demand: bool = False) -> Page:
+    """Starts a run for the items, with the group as its idempotency key, and returns its page."""
     given = _Input(items, group, on_demand)
     request = run_pb2.StartWorkflowRunRequest(
         namespace=remote.namespace, workflow=remote.workflow, input_json=msgspec.json.encode(given).decode(), key=group

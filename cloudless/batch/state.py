@@ -50,6 +50,7 @@ def exclusively(name: str, *, on_wait: Callable[[], None]) -> Iterator[None]:
 
 
 def remove_old_failures() -> None:
+    """Deletes the old records of failed items in the state directories of all batches."""
     _remove_old(directory_of("").glob(f"*/{FAILED}"))
 
 

@@ -28,6 +28,7 @@ _ABOUT_SCHEMA: Final = re.compile(rf"json.?schema|invalid schema|grammar|^{_UNUS
 
 
 async def execute(task: Task, outside: OutboundClient) -> Any:
+    """Returns the model's answer as a JSON value, and asks again while it does not fit the schema."""
     given = inference.task_of(task.input)
     if given["provider"].get("type") == "mock":
         mocked = inference.mocked(given, attempt=task.attempt)

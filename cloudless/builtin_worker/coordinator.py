@@ -33,6 +33,7 @@ class Coordinator:
         return self
 
     async def __aexit__(self, *_: object) -> None:
+        """Closes the current gRPC channel and those that were waiting to be closed."""
         for channel in filter(None, (self._channel, *self._closing.values())):
             await channel.close()
 
@@ -54,6 +55,7 @@ class Coordinator:
         raise failure
 
     def _open(self) -> object:
+        """Opens a TLS channel to the API, with the address, CA and trust domain from the environment."""
         credentials = grpc.ssl_channel_credentials(self._read("CLOUDLESS_CA_FILE"))
         options = channel_options(self._environment["CLOUDLESS_TRUST_DOMAIN"])
         return grpc.aio.secure_channel(self._environment["CLOUDLESS_API"], credentials, options=options)

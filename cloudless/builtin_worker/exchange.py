@@ -56,6 +56,7 @@ class Response:
 
     @property
     def text(self) -> str:
+        """Decodes the body with its charset or else UTF-8, and replaces invalid bytes."""
         try:
             return self.body.decode(self.charset, "replace")
         except (LookupError, ValueError):
@@ -98,6 +99,7 @@ class OutboundClient:
     """Holds the connections to servers. It trusts the CAs of certifi, and those of `SSL_CERT_FILE` or the system."""
 
     def __init__(self, tls: ssl.SSLContext | None = None) -> None:
+        """Creates the HTTP transport, which ignores proxy variables and by default trusts certifi's CAs."""
         if tls is None:
             tls = client_context()
             tls.load_verify_locations(certifi.where())

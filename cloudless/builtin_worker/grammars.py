@@ -25,6 +25,7 @@ def with_plain_patterns(schema: Any) -> Any:
 
 
 def without_patterns(schema: object) -> object:
+    """Returns a deep copy of the schema without its `pattern` keywords."""
     schema = copy.deepcopy(schema)
     for part in _with_pattern(schema):
         del part["pattern"]

@@ -15,6 +15,7 @@ _SHOWN_CHARS_MAX: Final = 1000  # of an error response's body, in the history
 
 
 async def execute(task: Task, outside: OutboundClient) -> Any:
+    """Sends the request and returns status, headers and body; raises on a bad status or a large body."""
     given, headers = task.input, headers_of(task, task.input)
     body = None if given.get("body") is None else _encoded(given["body"], headers)
     method = given.get("method") or ("GET" if body is None else "POST")

@@ -26,6 +26,7 @@ _FACET_VERSIONS: Final = {
 
 
 async def execute(task: Task, outside: OutboundClient) -> None:
+    """Posts the task's run event to the lineage server, and raises if the server refuses it."""
     given = task.input
     event = run_event(given["run"], given["event"], namespace=given.get("namespace") or given["run"]["namespace"])
     headers = headers_of(task, given) | {"content-type": JSON}

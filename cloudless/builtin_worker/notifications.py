@@ -29,6 +29,7 @@ _ADDRESS: Final = re.compile(r"[A-Za-z0-9.!#$%&'*+/=^_`{|}~-]{1,64}@[A-Za-z0-9-]
 
 
 async def execute(task: Task, outside: OutboundClient) -> None:
+    """Sends the notification by mail or webhook, and then fails if its answer code has no link."""
     code = task.secrets.get(ANSWER_CODE, "")
     message = task_message(task.input, code)
     if "mail" in task.input:
@@ -45,6 +46,7 @@ def _lines(*parts: str) -> str:
 
 
 async def _post(task: Task, message: TaskMessage, outside: OutboundClient) -> None:
+    """Posts the message as JSON to the webhook, records the status, and raises unless it is a success."""
     url, who = task.secrets.get("url") or task.input["webhook"]["url"], "the webhook"
     body = _payload(url, message)
     headers = headers_of(task, {}) | {"content-type": JSON}
@@ -68,6 +70,7 @@ def _payload(url: str, message: TaskMessage) -> dict[str, Any]:
 
 
 async def _mail(task: Task, subject: str, text: str, tls: ssl.SSLContext) -> None:
+    """Sends one mail over SMTP, records the recipients' counts, and raises if any was refused."""
     settings, password = task.input["mail"], task.secrets.get("password", "")
     recipients = [address for entry in settings["to"] for address in (entry if isinstance(entry, list) else [entry])]
     valid = all(isinstance(address, str) and _ADDRESS.fullmatch(address) for address in (settings["from"], *recipients))

@@ -30,6 +30,7 @@ _TIMEOUT_S: Final = 20  # Camunda's default, for connecting and again for readin
 
 
 async def execute(task: Task, outside: OutboundClient) -> Any:
+    """Sends the request with its secrets filled in, and returns what its result expressions produce."""
     request = {
         field: connectors.with_secrets(
             value, {key: task.secrets[f"key:{key}"] for key in task.input["secretKeys"][field]}
@@ -88,6 +89,7 @@ def _timeout_s(request: Mapping[str, object]) -> int | None:
 
 
 async def _send(task: Task, request: Mapping[str, object], outside: OutboundClient) -> Response:
+    """Sends the request with its authentication, query and body, and returns the response."""
     url, method = parse_url(request.get("url")), as_text(request.get("method") or "GET").upper()
     if method not in ("GET", "HEAD", "OPTIONS", *_WITH_BODY):
         raise _invalid("its method is not one of HTTP")
@@ -145,6 +147,7 @@ def _context(request: Mapping[str, object], field: str) -> dict[str, object]:
 
 
 def _form(fields: Mapping[str, object]) -> bytes:
+    """URL-encodes the fields as text, and omits those that are None."""
     given = {name: as_text(value) for name, value in fields.items() if value is not None}
     return urlencode(given, quote_via=quote).encode()
 
@@ -168,6 +171,7 @@ def _shown(answer: Response) -> dict[str, Any]:
 
 
 def _decoded(answer: Response) -> object:
+    """Returns the body parsed as JSON, or as text if it is not valid JSON."""
     with contextlib.suppress(InvalidArgument):
         return json_values.decode(json_values.canonical(answer.text, "the body"))
     return answer.text

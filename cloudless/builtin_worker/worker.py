@@ -79,6 +79,7 @@ class Worker:
             polling.result()
 
     async def _poll(self) -> None:
+        """Polls for tasks forever, as many as there are free slots, and spawns a handler for each."""
         log.info("waiting for tasks")
         while True:
             while len(self._running) >= TASKS_AT_ONCE:
@@ -125,6 +126,7 @@ class Worker:
             await cancel_all([work, lease])
 
     async def _renew(self, leased: pb.BuiltinTask) -> None:
+        """Renews the task's lease every third of its duration, until cancelled or refused."""
         while True:
             await asyncio.sleep(leased.lease_ms / 3000)
             await self._call("RenewBuiltinTask", pb.RenewBuiltinTaskRequest(task=leased.task))
@@ -140,6 +142,7 @@ class Worker:
         return _report(leased, task, await outcome(leased.type, task, self._outside, leased.timeout_ms / 1000))
 
     async def _secrets(self, leased: pb.BuiltinTask) -> dict[str, str]:
+        """Fetches the task's secrets by purpose as text without trailing newlines, or fails the task."""
         try:
             answer = await self._call("GetBuiltinTaskSecrets", pb.GetBuiltinTaskSecretsRequest(task=leased.task))
             # A value that came from a file usually ends with a newline.

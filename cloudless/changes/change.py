@@ -50,6 +50,7 @@ class Resource(NamedTuple):
 
 
 def secret_resource(secret: Secret) -> Resource:
+    """Returns the secret as a planner resource with its audiences and key names, but no values."""
     keys = tuple(entry.key for entry in secret.entries)
     return Resource("Secret", secret.metadata, secret.audiences, entries=keys, expires_at_ms=secret.expires_at_ms)
 
@@ -100,6 +101,7 @@ class _Result:
         return self._written[key] if key in self._written else self._before.get(key)
 
     def all(self, kind: str, namespace: str) -> Iterable[Resource]:
+        """Returns the namespace's resources of a kind as they would be after the change."""
         stored = sorted(self._before.all(kind, namespace), key=lambda resource: resource.key)
         return self._merged(stored, self._put.all(kind, namespace))
 

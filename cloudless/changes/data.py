@@ -54,6 +54,7 @@ def with_location(stored: VolumeSpec, wanted: VolumeSpec, *, is_claim: bool = Fa
 
 
 def findings(change: Change) -> Iterator[Finding]:
+    """Yields findings about volumes and buckets that the change would detach, leave or share."""
     named, is_deployment = set[str](), change.intent.app is not None and not change.intent.removes_app
     for old, new in change.replaced("Workload"):
         if new is not None or is_deployment:  # otherwise its deletion is what the user asked for
@@ -149,6 +150,7 @@ def _shifted(old: Resource, place: tuple[str, str], data: _Data, now: dict[tuple
 
 
 def _are_nested(*paths: str) -> bool:
+    """Returns whether one of two paths lies strictly below the other."""
     outer, inner = sorted(path.rstrip("/") + "/" for path in paths)
     return inner != outer and inner.startswith(outer)
 

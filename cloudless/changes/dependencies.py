@@ -57,6 +57,7 @@ def lacks(get: Callable[[Key], Resource | None], workload: Resource, *, now_ms: 
 
 
 def _keys_used(use: object) -> set[str]:
+    """Returns the keys of a secret or config map that a volume or a key reference names explicitly."""
     if isinstance(use, SecretVolume | ConfigMapVolume):
         return {item.key for item in use.items}
     return {use.key} if isinstance(use, SecretKeyReference | ConfigMapKeyReference) else set()
@@ -67,6 +68,7 @@ def _keys_of(resource: Resource) -> set[str]:
 
 
 def findings(change: Change) -> Iterator[Finding]:
+    """Yields findings about workloads, restarts and backups that would lack a dependency."""
     # A commit needs no approval for these, because it is tried again until it can start.
     around = [*(new.key for new in change.puts("Workload")), *_reduced(change)]
     yield from (

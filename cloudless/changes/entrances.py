@@ -20,6 +20,7 @@ class Entrance(NamedTuple):
 
 
 def new_entrances(change: Change) -> Iterator[Entrance]:
+    """Yields an entrance for each workload behind a newly published port or a new ingress route."""
     for service in change.puts("Service"):
         had = _published(change.before.get(service.key))
         if new := _published(service) - had:

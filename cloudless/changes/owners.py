@@ -35,6 +35,7 @@ def belongs(resource: Metadata, app: Metadata) -> bool:
 
 
 def is_owned(resource: Metadata) -> bool:
+    """Returns whether the resource has the label of an app or of a Compose project."""
     return APP in resource.labels or COMPOSE_PROJECT in resource.labels
 
 
@@ -59,6 +60,7 @@ def merged(before: Stored, stored: Resource, wanted: Resource, intent: Intent) -
 
 
 def findings(change: Change) -> Iterator[Finding]:
+    """Yields findings about ownership conflicts, and about changes to an app's members from outside."""
     yield from conflicts(change)
     yield from other_kinds(change)
     for old, new in change.replaced(*KINDS):

@@ -84,6 +84,7 @@ def _may_open(spec: WorkloadSpec) -> bool:
 
 
 def _uses_host_ports(spec: WorkloadSpec) -> bool:
+    """Returns whether the workload uses the host's network or any container has a host port."""
     is_on_host = spec.security_context is not None and spec.security_context.host_network
     return bool(is_on_host) or any(port.host_port for container in all_containers(spec) for port in container.ports)
 

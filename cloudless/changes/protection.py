@@ -113,6 +113,7 @@ def _as_stored(resource: Resource) -> Any:
 
 
 def _is_valid(resource: Resource) -> bool:
+    """Returns whether the resource passes its kind's validation, or the kind has none."""
     validate = document_class(registered(resource.kind)).validate
     return validate is None or not any(validate(resource.metadata, resource.spec))
 

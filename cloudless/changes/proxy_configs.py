@@ -18,6 +18,7 @@ _NAMED_MAX = 5
 
 
 def findings(change: Change) -> Iterator[Finding]:
+    """Yields findings for written routes that stay closed, and for the effects of proxy changes."""
     configs = cache(lambda namespace: list(change.result.all("ProxyConfig", namespace)))
     for new in (ingress for ingress in change.puts("Ingress") if ingress.spec.proxy is not None):
         if (closed := effective(new.metadata, new.spec, configs(new.metadata.namespace)).closed) is not None:

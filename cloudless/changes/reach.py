@@ -25,6 +25,7 @@ ROLLBACK: Final = "the rollback"
 
 
 def findings(change: Change) -> Iterator[Finding]:
+    """Yields findings where the change widens access to a route, a port, a bucket or a secret."""
     for namespace in sorted({key[1] for key in change.written if key[0] in ways.KINDS}):
         yield from _Comparison(change, namespace).findings()
     yield from narrowing.forgotten(change)
@@ -57,6 +58,7 @@ class _Comparison:
     """Compares the ways into one namespace before and after a change."""
 
     def __init__(self, change: Change, namespace: str) -> None:
+        """Collects the ways in that the written resources of the namespace open, before and after."""
         self._change, self._difference = change, Difference(change, namespace)
         self._before, self._after = self._difference.before, self._difference.after
         keys = [key for key in change.written if key[0] in ways.KINDS and key[1] == namespace]
@@ -68,6 +70,7 @@ class _Comparison:
         self._by_target = {way.target: way for way in self._old.values() if way.type != ROUTE}
 
     def findings(self) -> Iterator[Finding]:
+        """Yields the findings for each way in after the change, then one for each other new bypass."""
         # Of the guards that one way bypasses, one that needs consent comes last, and so counts.
         opened = sorted(self._difference.opened(), key=lambda bypass: not self._is_stated(bypass))
         bypasses = {(bypass.way.resource.key, bypass.way.place): bypass for bypass in opened}
@@ -124,6 +127,7 @@ class _Comparison:
         return None
 
     def _finding_for_bypass(self, bypass: Bypass) -> Finding:
+        """Returns the finding for a bypassed guard: a plain one if it is stated, else a side effect."""
         change, message, cause = self._change, self._difference.search.describe(bypass), self._cause(bypass)
         if change.intent.is_rollback:
             finding = side_effect(change, cause, message, ROLLBACK)

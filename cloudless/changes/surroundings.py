@@ -25,6 +25,7 @@ class Surroundings:
     """Answers queries about one namespace of one state. `apps` may hold deleted routes from an earlier release."""
 
     def __init__(self, state: Stored, namespace: str, apps: Iterable[str] = (), before: Stored | None = None) -> None:
+        """Sets up cached lookups for the namespace, and builds guards from the apps' former routes."""
         self.state, self.namespace, self._before = state, namespace, before or state
         self._configs = cache(lambda: list(state.all("ProxyConfig", namespace)))
         self.ways, self.routes, self.guards = cache(self._ways), cache(self._routes), cache(self._guards)
@@ -159,6 +160,7 @@ class Surroundings:
         return {*self.former, *live, *(record.metadata.name for record in self._linked(AUDIENCE, links))}
 
     def ways_to(self, things: Iterable[str]) -> Iterator[Way]:
+        """Yields the routes, and the ways that need no credential, that lead to the `kind/name` targets."""
         links = [(kind.title(), name) for kind, _, name in (thing.partition("/") for thing in sorted(things))]
         keys = [(kind, self.namespace, name) for kind, name in links if kind in ("Service", "Workload", "Bucket")]
         for key in (*(ingress.key for ingress in self._linked("Ingress", links)), *keys):
@@ -167,6 +169,7 @@ class Surroundings:
 
 
 def has_stored_guards(state: Stored, namespace: str) -> bool:
+    """Returns whether the namespace has an audience record or an ingress that is indexed as guarded."""
     return any(any(state.linked(kind, namespace, (GUARDED, ""))) for kind in (AUDIENCE, "Ingress"))
 
 

@@ -57,6 +57,7 @@ def ways_of(resource: Resource | None, find: Find, configs: Callable[[], Iterabl
 
 
 def _routes(ingress: Resource, find: Find, configs: Callable[[], Iterable[Any]]) -> Iterator[Way]:
+    """Yields a way in for each route of the ingress, with its audience under the proxy's settings."""
     from cloudless.resources.ingress.matching import routes_of
 
     served = ingress.spec
@@ -112,6 +113,7 @@ def _host_ports(workload: Resource) -> Iterator[Way]:
 
 
 def _ways_of_bucket(bucket: Resource) -> Iterator[Way]:
+    """Yields the way to all objects of the bucket, and one by policy if its public access allows it."""
     access = bucket.spec.public_access
     yield Way(BUCKET, bucket, "every object", str(bucket), of_bucket("" if access == "policy" else access), str(bucket))
     if access in ("policy", "read"):

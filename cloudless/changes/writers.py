@@ -28,6 +28,7 @@ _SEARCHED_MAX: Final = 2000  # characters of a command
 
 
 def findings(change: Change) -> Iterator[Finding]:
+    """Yields a warning or a refusal for each volume to which the change gives a second writer."""
     for finding in broken(change, has_one_writer):
         _, namespace, name = key = finding.kind, finding.namespace, finding.name
         for user in change.result.linked("Workload", namespace, ("Volume", name)):
@@ -92,6 +93,7 @@ def _allows_several(volume: Resource) -> bool:
 
 
 def _replicas_max(state: Stored, workload: Resource, volume: Resource | None) -> int:
+    """Returns how many replicas may run, autoscalers included; 1 for jobs, 1 or 2 for system types."""
     if workload.spec.type is WorkloadType.SYSTEM:  # only a share lets it run on more than one node
         return 2 if volume is not None and volume.spec.share and not volume.spec.node else 1
     if workload.spec.type in (WorkloadType.JOB, WorkloadType.CRON):
@@ -111,6 +113,7 @@ def program_of(container: Container) -> Hashable:
 
 
 def _finding(key: Key, writers: list[Resource]) -> Finding:
+    """Returns the warning that several writers run the same program on a volume, with a remedy."""
     first, *others = dict.fromkeys(map(str, writers))
     who = f"{first} and {others[0]}" if others else f"several replicas of {first}"
     message = f"{who} run the same program on volume/{key[2]}, which damages the files of a database"

@@ -68,6 +68,7 @@ def run(
     options: MapOptions | None,
     on_result: Callable[[MapResult], object] | None,
 ) -> MapSummary:
+    """Validates the arguments, runs the command on each input as a batch, and returns its summary."""
     # Most programs never need these.
     from cloudless.batch import batch
     from cloudless.batch.core import value_lists

@@ -38,6 +38,7 @@ def watch(asked: Mapping[str, Any], limit: int, timeout_s: float | None) -> Step
         yield Emit(from_proto(event, Event))
 
     def request(_: int) -> Any:
+        """Builds the watch request from the last event's position, and ignores the given revision."""
         within = None if place[1] == _WHOLE_ENTRY else place[1]
         return control_pb2.WatchEventsRequest(from_index=place[0], from_sequence=within, **asked)
 

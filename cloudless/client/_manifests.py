@@ -32,6 +32,7 @@ _PROBLEMS_SHOWN: Final = 20
 
 
 def sources_of(manifests: Sequence[Manifests]) -> Iterator[Source]:
+    """Yields a source for each text, mapping, file or project file, and refuses Compose given as text."""
     for number, given in enumerate(manifests, 1):
         if not isinstance(given, os.PathLike):
             source = Source(*_content(given, number))

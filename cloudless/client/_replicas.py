@@ -54,6 +54,7 @@ def logs(
 def execute(
     id: str, namespace: str, command: Sequence[str], *, container: str, stdin: bytes, timeout_s: float | None
 ) -> Steps[ExecResult]:
+    """Runs the command in the replica, and returns its exit code and its buffered stdout and stderr."""
     if isinstance(command, str):
         raise InvalidArgument("the command is one string", remedy='give a list, such as ["sh", "-c", "ls /"]')
     start = control_pb2.ExecStart(

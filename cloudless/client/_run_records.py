@@ -118,6 +118,7 @@ def decode(message: Any, cls: type[T]) -> T:
 
 
 def from_json(text: str) -> Any:
+    """Parses the JSON text, or returns None for an empty one."""
     return json.loads(text) if text else None
 
 
@@ -128,6 +129,7 @@ def _readers(cls: Any, descriptor: Any) -> list[Callable[[Any], Any]]:
 
 
 def _reader(name: str, field: Any) -> Callable[[Any], Any]:
+    """Returns a function that reads the field from a message, or its `_json` twin if `field` is None."""
     if field is None:
         text = attrgetter(f"{name}_json")
         return lambda message: from_json(text(message))

@@ -17,6 +17,7 @@ _SERVICE: Final = "WorkflowRun"
 
 
 def start(namespace: str, workflow: str, input: Any, key: str) -> Steps[WorkflowRun]:
+    """Yields the call that starts a run with this input and key, and returns the run without waiting."""
     text = json_values.checked(input, "the input")
     request = run_pb2.StartWorkflowRunRequest(namespace=namespace, workflow=workflow, input_json=text, key=key)
     return decode((yield Call(_SERVICE, "StartWorkflowRun", request, write=True)).run, WorkflowRun)
@@ -35,6 +36,7 @@ def names(given: Sequence[str], what: str) -> Sequence[str]:
 
 
 def items(namespace: str, workflow: str, phases: Sequence[str], limit: int) -> Steps[list[WorkflowRun]]:
+    """Yields calls for pages of runs until it has `limit`, and returns those runs."""
     if limit < 1:
         raise InvalidArgument(f"limit is {limit}", remedy="give a number above 0")
     request = run_pb2.ListWorkflowRunsRequest(
@@ -105,6 +107,7 @@ def _feed(request: run_pb2.WatchWorkflowRunRequest, left_ms: Callable[[], int] |
 
 
 def logs(namespace: str, id: int, step: str, *, attempt: int, follow: bool) -> Steps[None]:
+    """Opens the log stream of a step's attempt, and emits each chunk of bytes."""
     request = step_job_pb2.GetStepLogsRequest(namespace=namespace, run=id, step=step, attempt=attempt, follow=follow)
     yield Open("StepJob", "GetStepLogs", request)
     while (message := (yield Receive())) is not None:

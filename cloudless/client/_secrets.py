@@ -21,6 +21,7 @@ def put(
     data: Mapping[str, str | bytes],
     audiences: Sequence[str],
 ) -> Steps[Secret]:
+    """Creates or replaces an opaque secret with these values and audiences, and returns its record."""
 
     if isinstance(audiences, str):
         raise InvalidArgument("audiences is one string", remedy="give a list of names")
@@ -39,4 +40,5 @@ def create_token(name: str, namespace: str, audience: str, ttl_s: float, max_use
 
 
 def read(name: str) -> Steps[dict[str, bytes]]:
+    """Yields the call that reads the secret's values, and returns them by key."""
     return dict((yield call("GetSecretValue", name=name)).data)

@@ -15,6 +15,7 @@ def has_runs(workload: types_pb2.Workload) -> bool:
 
 
 def can_complete(workload: types_pb2.Workload) -> bool:
+    """Returns whether the workload is a job or cron, or keeps its finished replicas."""
     return has_runs(workload) or workload.spec.restart_policy.keep_finished
 
 

@@ -24,6 +24,7 @@ def change(
 def wait(
     workloads: Collection[Workload], name: str, namespace: str | None, until: str, timeout_s: float
 ) -> Steps[Workload]:
+    """Watches the workload until it is available or complete and returns it; raises on failure."""
     condition = {"available": status.is_available, "complete": status.is_complete}.get(until)
     if condition is None:
         raise InvalidArgument(f"cannot wait until {until!r}", remedy="use 'available' or 'complete'")
@@ -61,6 +62,7 @@ def wait(
 
 
 def wait_deleted(workloads: Collection[Workload], name: str, namespace: str | None, timeout_s: float) -> Steps[None]:
+    """Watches until the workload and all of its replicas are gone, or raises DeadlineExceeded."""
     left_ms = time_limit(timeout_s)
     replicas = Collection(REPLICA, Replica, workloads.namespace)
     try:

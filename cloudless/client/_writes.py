@@ -25,6 +25,7 @@ _PROGRAM = "client library"
 
 
 def apply(send: Callable[[Call], Any], manifests: Sequence[Manifests], namespace: str, **options: Any) -> list[Applied]:
+    """Applies the manifests with notes as Python warnings, and returns how each resource changed."""
     from cloudless.client import _apply  # the parser is slow to load
 
     def show(text: str) -> None:
@@ -34,6 +35,7 @@ def apply(send: Callable[[Call], Any], manifests: Sequence[Manifests], namespace
 
 
 def put(collection: Collection[T], resource: T, *, allow_wider: bool = False) -> Steps[T]:
+    """Creates or updates the resource, guarded by its revision if it has one, and returns it as stored."""
     from cloudless.manifest.documents import CLASSES
 
     kind = collection.kind
@@ -60,6 +62,7 @@ def put(collection: Collection[T], resource: T, *, allow_wider: bool = False) ->
 def put_document(
     collection: Collection[T], document: Document, *, revision: int = 0, allow_wider: bool = False
 ) -> Steps[T]:
+    """Checks schemas, writes the document with its kind's Put or Update RPC, and returns the resource."""
     yield from _check_schemas(document)
     verb = "Update" if document.kind is WORKLOAD else "Put"
     request = put_request(document, verb=verb)

@@ -84,6 +84,7 @@ def _labels(labels: Mapping[str, str]) -> None:
 
 
 def _check_mirrors(mirrors: Mapping[str, str]) -> None:
+    """Raises ValueError unless each key is a registry or `*`, with at least one valid mirror host."""
     for registry, hosts in mirrors.items():
         _require(registry == "*" or _is_registry(registry), registry, "a registry, such as docker.io, or *")
         _require(bool(hosts.split()), registry, "followed by its mirrors")
@@ -114,11 +115,13 @@ def _key_source(text: str) -> None:
 
 
 def _is_origin(text: str) -> bool:
+    """Returns whether the text is `http://` or `https://` with a host and an explicit port."""
     scheme, _, address = text.partition("://")
     return scheme in ("http", "https") and _is_host_port(address.removesuffix("/"), lowest=1)
 
 
 def _check_push_url(text: str) -> None:
+    """Raises ValueError unless the text is an HTTP or HTTPS URL without user, password or query."""
     if "@" in text or "?" in text:  # not quoted: it may hold a password
         raise ValueError("the URL must have no user, password or query; put credentials into the headers file")
     scheme, _, rest = text.partition("://")
@@ -148,6 +151,8 @@ def _optional(kind: Kind) -> Kind:
 
 
 def _list_of(check: Callable[[str], object]) -> Kind:
+    """Returns the kind of a list setting whose items must each pass the check."""
+
     def check_each(items: tuple[str, ...]) -> None:
         for item in items:
             check(item)
@@ -161,10 +166,12 @@ def _each(is_valid: Callable[[str], object], rule: str) -> Kind:
 
 
 def at_least(lowest: int) -> Kind:
+    """Returns the kind of a number setting that must be at least `lowest`."""
     return _rule("NUMBER", lambda value: value >= lowest, f"{lowest} or more")
 
 
 def between(lowest: int, highest: int) -> Kind:
+    """Returns the kind of a number setting within these inclusive bounds."""
     return _rule("NUMBER", lambda value: lowest <= value <= highest, f"between {lowest} and {highest}")
 
 

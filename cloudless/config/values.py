@@ -23,6 +23,7 @@ def parse(leaf: Leaf, value: Any, source: str) -> Any:
 
 
 def _parsed(leaf: Leaf, value: object) -> object:
+    """Converts a raw value to the setting's type, by its unit suffix or type hint, or raises ValueError."""
     text = ",".join(map(str, value)) if isinstance(value, list) else str(value)
     for ending, (read, _) in QUANTITIES.items():
         if leaf.attributes[-1].endswith(ending):
@@ -49,6 +50,7 @@ def _parsed(leaf: Leaf, value: object) -> object:
 
 
 def _pairs(text: str) -> dict[str, str]:
+    """Parses comma-separated `KEY=VALUE` items to a dictionary, or raises ValueError."""
     pairs = {}
     for part in filter(None, (part.strip() for part in text.split(","))):
         key, separator, value = part.partition("=")

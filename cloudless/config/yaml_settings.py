@@ -82,6 +82,7 @@ def _texts(node: Sequence) -> list[str]:
 
 
 def _text(node: Node) -> str:
+    """Returns a scalar's text, and raises ValueError for a mapping or a list."""
     if not isinstance(node, Scalar):
         found = "mapping" if isinstance(node, Mapping) else "list"
         raise ValueError(f"expected a value, found a {found}; quote text that contains ': ' or brackets")

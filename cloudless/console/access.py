@@ -30,6 +30,7 @@ class NewDevice(Form, frozen=True):
 
 
 async def add_device(exchange: Exchange) -> web.Response:
+    """Adds a device, generating a key unless one is given; answers with its configuration and QR code."""
     form = await read_form(exchange.request, NewDevice)
     configuration.check_endpoint(form.endpoint)
     if form.apps or form.owner or form.replace:

@@ -54,10 +54,12 @@ def is_stream(route: Route) -> bool:
 
 
 async def json_of(message: Message) -> str:
+    """Returns the message as JSON text, converting a large one in a thread."""
     return to_json(message) if message.ByteSize() <= LARGE_BYTES else await asyncio.to_thread(to_json, message)
 
 
 async def serve(exchange: Exchange) -> web.StreamResponse:
+    """Serves one `/v1` request: the OpenAPI file, a stream, or a unary call with its findings."""
     request = exchange.request
     if (request.method, request.path) == ("GET", _OPENAPI):
         return answer(await asyncio.to_thread(_OPENAPI_FILE.read_text, "utf-8"))

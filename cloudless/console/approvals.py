@@ -20,11 +20,13 @@ class Decision(Link, frozen=True):
 
 
 async def inspect(host: Host, request: web.BaseRequest) -> web.Response:
+    """Answers with the approval that the link's code belongs to, without deciding it."""
     form = await read_form(request, Link)
     return answer(to_json(await ask(host.anonymous(request), "InspectApprovalLink", code=form.code)))
 
 
 async def decide(host: Host, request: web.BaseRequest) -> web.Response:
+    """Approves or rejects the approval that the link's code belongs to, and answers with `{}`."""
     form = await read_form(request, Decision)
     api = host.anonymous(request)
     await ask(api, "DecideByApprovalLink", code=form.code, approved=form.approved, comment=form.comment)

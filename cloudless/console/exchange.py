@@ -75,6 +75,7 @@ def check_length(length: int, bytes_max: int, *, remedy: str = "") -> None:
 
 
 async def read_form(request: web.BaseRequest, cls: type[T], bytes_max: int = FORM_BYTES_MAX) -> T:
+    """Reads a size-limited JSON body, taking an empty one as `{}`, and decodes it into the class."""
     return decoded(await read_body(request, bytes_max) or b"{}", cls)
 
 
@@ -94,4 +95,5 @@ def answer(value: Mapping[str, Any] | str, *, status: int = 200) -> web.Response
 
 
 def refusal(error: CloudlessError) -> web.Response:
+    """Returns the JSON error response for the error, with its HTTP status."""
     return answer({"error": words_of(error)}, status=status_of(error))

@@ -53,6 +53,7 @@ def check_origin(request: web.BaseRequest) -> None:
 
 
 def origin_of(request: web.BaseRequest) -> str:
+    """Returns the scheme and authority to which the request was sent, not its Origin header."""
     return f"{request.scheme}://{_authority(request)}"
 
 

@@ -53,6 +53,7 @@ async def inspect(host: Host, request: web.BaseRequest) -> web.Response:
 
 
 async def methods(host: Host, _request: web.BaseRequest) -> web.Response:
+    """Answers with the login methods that the host offers."""
     return answer({"methods": list(host.methods)})
 
 
@@ -106,6 +107,7 @@ async def _new_key(name: str) -> dict[str, str]:
 
 
 async def start_oidc(host: Host, request: web.BaseRequest) -> web.Response:
+    """Starts an OIDC login, sets its sealed cookie, and answers with the provider's URL."""
     _check(host, "oidc")
     redirect_uri = origin_of(request) + CALLBACK
     try:

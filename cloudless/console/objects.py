@@ -27,6 +27,7 @@ _LINK: Final = "download"
 
 
 async def listing(exchange: Exchange) -> web.Response:
+    """Answers with one page of the objects and folders directly below a prefix of a bucket."""
     given = exchange.request.query
     query = {"list-type": "2", "delimiter": "/", "encoding-type": "url", "max-keys": str(_PAGE_SIZE)}
     query |= {"prefix": given.get("prefix", "")}
@@ -58,6 +59,7 @@ def _entry(element: Any) -> dict[str, Any]:
 
 
 async def upload(exchange: Exchange) -> web.Response:
+    """Streams the request's body, which needs a limited Content-Length, to S3; answers with the ETag."""
     request = exchange.request
     check_encoding(request)
     if request.content_length is None:
@@ -122,6 +124,7 @@ async def download(host: Host, request: web.BaseRequest) -> web.StreamResponse:
 
 
 async def _send_object(exchange: Exchange, place: dict[str, Any], response: web.StreamResponse) -> None:
+    """Streams the S3 object's body into the response, with its length."""
     async with s3.request(exchange, "GET", **place) as stored:
         response.content_length = stored.content_length
         await response.prepare(exchange.request)
@@ -130,6 +133,7 @@ async def _send_object(exchange: Exchange, place: dict[str, Any], response: web.
 
 
 async def _send_snapshot_path(exchange: Exchange, place: dict[str, Any], response: web.StreamResponse) -> None:
+    """Streams a snapshot's path into the response, and tolerates an error about damaged files."""
     request = ReadSnapshotPathRequest(**place, exact=True)
     try:
         async with aclosing(exchange.api.stream("ReadSnapshotPath", request)) as messages:

@@ -15,6 +15,7 @@ from cloudless.transcoding.messages import to_json
 
 
 async def new_key(exchange: Exchange) -> web.Response:
+    """Answers with a new recovery key and its sealing key without storing it, if the user may set one."""
     # That RPC needs a client certificate, which only `cloudlessctl console` has. So no coordinator sees the key.
     await admit(exchange.api, "PutRecoveryKey")
     key = RecoveryKey.generate()

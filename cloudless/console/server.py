@@ -113,6 +113,7 @@ class Console:
         await self._sockets.close()
 
     async def _route(self, request: web.BaseRequest) -> web.StreamResponse:
+        """Checks the host, origin and session as the path requires, and calls the page or route handler."""
         host, path = self._host, request.path
         guards.check_host(request, host.is_named)
         if not path.startswith((PREFIX, api_calls.PREFIX)) and request.method in ("GET", "HEAD"):

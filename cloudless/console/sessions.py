@@ -35,6 +35,7 @@ def seal(secret: bytes, purpose: str, binding: str, text: str) -> str:
 
 
 def unseal(secret: bytes, purpose: str, binding: str, sealed: str) -> str | None:
+    """Returns the decrypted text, or None if it is malformed or was sealed with other parameters."""
     try:
         data = base64.urlsafe_b64decode(sealed + "==")
         return _cipher(secret, purpose, binding).decrypt(data[:_NONCE_BYTES], data[_NONCE_BYTES:], None).decode()

@@ -118,6 +118,7 @@ class _Relay:
                 await self._flush()
 
     async def _flush(self) -> None:
+        """Sends the buffered messages as one WebSocket frame, if there are any, and clears the buffer."""
         async with self._sending:
             batch, self._batch, self._characters = self._batch, [], 0
             self._waiting.clear()

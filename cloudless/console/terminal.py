@@ -61,6 +61,7 @@ async def run(exchange: Exchange, socket: web.WebSocketResponse, start: Start) -
 
 
 async def _forward_input(socket: web.WebSocketResponse, requests: asyncio.Queue[control_pb2.ExecRequest]) -> None:
+    """Queues the socket's text frames as resize requests and its binary frames as stdin, until it ends."""
     async for frame in socket:
         if frame.type is WSMsgType.TEXT:
             await requests.put(control_pb2.ExecRequest(resize=_size(decoded(frame.data, Resize))))

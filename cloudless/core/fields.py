@@ -45,4 +45,5 @@ def camel(name: str) -> str:
 
 
 def manifest_key(field: dataclasses.Field[object]) -> str:
+    """Returns the field's explicit manifest key, or else its name in camelCase."""
     return field.metadata.get(KEY) or camel(field.name)

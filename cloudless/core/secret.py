@@ -100,4 +100,5 @@ def kept_versions(record: SecretRecord) -> tuple[SecretRecord, ...]:
 
 
 def is_expired(secret: Secret, *, now_ms: int) -> bool:
+    """Returns whether the secret has an expiry time, and that has been reached."""
     return 0 < secret.expires_at_ms <= now_ms

@@ -40,6 +40,7 @@ class FairQueue(Generic[K]):
         self._queues.setdefault(namespace, OrderedDict())[item] = None
 
     def discard(self, namespace: str, item: K) -> None:
+        """Removes the item from its namespace's queue if it is there, and drops the queue once empty."""
         if (queue := self._queues.get(namespace)) is not None:
             queue.pop(item, None)
             if not queue:

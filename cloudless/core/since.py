@@ -106,6 +106,7 @@ class _Finders(dict[type, Callable[[Any], int]]):
         self._above = above
 
     def __missing__(self, cls: type) -> Callable[[object], int]:
+        """Builds, caches and returns the function that finds the newest schema used by a value of a class."""
         find = self._schema_of_member if cls in _MEMBERS else self._of_fields(cls)
         self[cls] = remembered(find) if cls in _RECURRING else find
         return self[cls]
@@ -114,6 +115,7 @@ class _Finders(dict[type, Callable[[Any], int]]):
         return max([self[type(item)](item) for item in items]) if items else 0
 
     def _schema_of_member(self, member: Any) -> int:
+        """Returns the schema that introduced the enum member if it is above the threshold, or else 0."""
         schema = member_schema(member)
         return schema if schema > self._above else 0
 

@@ -31,5 +31,6 @@ def _resolve_without_extras(annotation: object, module: str) -> object:
 
 
 def _evaluate(annotation: object, module: str, *, include_extras: bool) -> object:
+    """Resolves one annotation to a type in the namespace of the named module."""
     holder = SimpleNamespace(__annotations__={"field": annotation})
     return typing.get_type_hints(holder, vars(sys.modules[module]), include_extras=include_extras)["field"]

@@ -45,6 +45,7 @@ class Guard:
     """Deletes the cluster when this process ends, unless `dismiss` was called."""
 
     def __init__(self, context: Context, namespace: str, name: str) -> None:
+        """Locks and records the cluster, and starts a detached process that watches a pipe to clean up."""
         self._lock = _lock_of(name)
         self._lock.acquire()
         _record_of(name).touch()

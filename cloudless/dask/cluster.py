@@ -67,6 +67,7 @@ class Cluster(DaskCluster):
         asynchronous: bool = False,
         **options: Any,
     ) -> None:
+        """Checks the options, sets up the pool, and starts the cluster unless it is in a running loop."""
         if unknown := sorted(options.keys() - _OPTIONS):
             raise TypeError(
                 f"Cluster has no option {unknown[0]!r}; it has n_workers, packages, {', '.join(sorted(_OPTIONS))}"
@@ -205,6 +206,7 @@ class Cluster(DaskCluster):
         return self._pool.names()
 
     async def _close(self) -> None:
+        """Stops the pool, closes the cluster's clients and releases its resources, unless it is closing."""
         if self.status in (Status.closing, Status.closed):
             return
         self._stop.set()
@@ -246,6 +248,7 @@ def _give_up(cause: str) -> None:
 
 
 def _checked_worker_count(count: int | None) -> int | None:
+    """Returns the count if it is None or a non-negative integer, and else raises InvalidArgument."""
     if count is not None and (not isinstance(count, int) or count < 0):
         raise InvalidArgument(f"the number of workers must be 0 or more, not {count!r}")
     return count

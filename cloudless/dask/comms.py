@@ -77,6 +77,7 @@ class Listener(core.BaseListener):
         self._is_listening = False
 
     async def serve(self, channel: Channel, peer: str) -> None:
+        """Performs Dask's handshake on an incoming channel, then runs the handler or aborts the comm."""
         comm = Comm(channel, local=self._address, peer=peer, deserialize=self._deserialize)
         comm.allow_offload = self._options.get("allow_offload", True)
         with contextlib.suppress(core.CommClosedError):
@@ -105,6 +106,7 @@ class Backend(registry.Backend, core.Connector):
         registry.backends[scheme] = self
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        """Runs the coroutine as a background task, which closing the backend cancels."""
         self._tasks.add(task := self._loop.create_task(work))
         task.add_done_callback(self._tasks.discard)
 
@@ -116,11 +118,13 @@ class Backend(registry.Backend, core.Connector):
             self.spawn(self._listener.serve(channel, f"{self._scheme}://{peer}"))
 
     def close(self) -> None:
+        """Removes the backend's scheme from Dask's registry, and cancels its tasks."""
         registry.backends.pop(self._scheme, None)
         for task in self._tasks:
             task.cancel()
 
     async def connect(self, address: str, deserialize: bool = True, **_: Any) -> Comm:
+        """Opens a comm to a worker; raises FatalCommClosedError if it is gone or the loop is another."""
         if asyncio.get_running_loop() is not self._loop:
             raise core.FatalCommClosedError("only a client from `cluster.get_client()` reaches workers directly")
         try:

@@ -65,11 +65,13 @@ class Hub:
             channel.close()
 
     async def _open_channel(self, address: str) -> links.Channel:
+        """Opens a channel on the existing link to the worker; raises ConnectionError without one."""
         if address not in self._links:
             raise ConnectionError(f"there is no link to {address}")
         return self._links[address].open(address)
 
     def close(self) -> None:
+        """Closes the links to all workers, and the backend."""
         for link in list(self._links.values()):
             link.close()
         self._backend.close()

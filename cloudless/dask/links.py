@@ -30,6 +30,7 @@ class Channel:
         self.is_closed = False
 
     async def send(self, message: bytes | bytearray) -> None:
+        """Sends the message in parts, and closes the channel if that fails or is cancelled."""
         view = memoryview(message)
         try:
             for start in range(0, max(1, len(view)), PART_BYTES):
@@ -50,6 +51,7 @@ class Channel:
         return message
 
     def close(self) -> None:
+        """Closes the channel once, wakes its reader, and tells the peer."""
         if not self.is_closed:
             self.is_closed = True
             self._messages.put_nowait(None)
@@ -120,6 +122,7 @@ class Link:
             channel.add(data, is_last=kind == _LAST_PART)
 
     def close(self) -> None:
+        """Aborts the connection without flushing it, and closes all of its channels."""
         self._is_closed = True
         self.writer.transport.abort()
         for channel in list(self.channels.values()):
@@ -130,6 +133,7 @@ async def relay(first: Channel, second: Channel) -> None:
     """Passes messages in both directions until either channel is closed."""
 
     async def forward(source: Channel, destination: Channel) -> None:
+        """Forwards messages in one direction until either channel fails, and then closes both."""
         with contextlib.suppress(OSError), contextlib.closing(source), contextlib.closing(destination):
             while True:
                 await destination.send(await source.receive())

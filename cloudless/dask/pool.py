@@ -97,6 +97,7 @@ class Pool:
         self.wake()
 
     def wake(self) -> None:
+        """Notes the time of a change, and wakes the pool's loop."""
         self._changed_s = time.monotonic()
         self._woken.set()
 
@@ -184,6 +185,7 @@ class Pool:
             raise error
 
     def _resize(self, stop: threading.Event) -> None:
+        """Starts spare workers up to the limit; above it, ends starting ones and retires running ones."""
         waiting = [worker for worker in self._workers.values() if not worker.is_placed]
         placed = len(self._workers) - len(waiting)
         limit = WORKERS_MAX if (asked := self.limit) is None else min(asked, WORKERS_MAX)

@@ -91,6 +91,7 @@ def _is_own(file: str) -> bool:
 
 @functools.cache
 def _installation_directories() -> tuple[str, ...]:
+    """Returns the directories of the standard library and installed packages, with trailing slashes."""
     places = [sysconfig.get_path("stdlib"), sysconfig.get_config_var("DESTSHARED"), *site.getsitepackages()]
     places += (place for place in sys.path if place.endswith(("site-packages", "dist-packages", "lib-dynload", "DLLs")))
     places += (place for place in sys.path[1:] if any(Path(place).glob("*.dist-info")))  # from `pip install --target`

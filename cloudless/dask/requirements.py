@@ -136,6 +136,7 @@ def _pin(name: str, installed: metadata.Distribution) -> str:
 
 
 def _dependencies(installed: metadata.Distribution, environment: Mapping[str, str]) -> Iterator[str]:
+    """Yields the distribution's direct requirements that apply in the environment, without markers."""
     for line in installed.requires or ():
         with contextlib.suppress(InvalidRequirement):
             requirement = Requirement(line)

@@ -48,6 +48,7 @@ class _DashboardLoader(web.Application):
 
 class Scheduler(distributed.Scheduler):
     def __init__(self, *, dashboard: bool, **options: Any) -> None:
+        """Creates the scheduler, with a dashboard that is loaded on demand if one is wanted."""
         super().__init__(dashboard=False, **options)
         if dashboard:
             self.http_application.add_application(_DashboardLoader(self))

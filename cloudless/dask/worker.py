@@ -78,6 +78,7 @@ class _Routes:
         self._neighbours: dict[str, Link] = {}
 
     def _link(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, is_dialer: bool) -> Link:
+        """Returns a link over the streams, which passes the channels that the peer opens to the backend."""
         return Link(
             reader, writer, is_dialer=is_dialer, on_open=lambda channel, _: self.backend.accept(channel, "peer:0")
         )
@@ -165,6 +166,7 @@ def _exit() -> NoReturn:
 
 
 def main() -> None:
+    """Listens on the port in argv and runs the worker, then exits; a busy port exits PORT_IN_USE."""
     name, memory_bytes, port = sys.argv[1:]
     faulthandler.enable()  # the caller shows the last lines of a worker that has crashed
     try:  # before the slow imports, so that the caller can connect meanwhile

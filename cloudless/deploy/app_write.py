@@ -71,6 +71,7 @@ class AppWrite:
         return stored is not None and not owners.belongs(stored.metadata, app)
 
     def dry_run(self, fabric: Fabric) -> app_pb2.ApplyAppResponse:
+        """Marks the stored request as a dry run, sends it, and returns the response."""
         self.request.dry_run = True
         return fabric.call(rpc.ApplyApp, self.request)
 

@@ -63,6 +63,7 @@ def of_project(deployed: Deployed, kind: str, namespace: str, project: str) -> l
 
 
 def service_of(resource: Any) -> str:
+    """Returns the Compose service that the resource's label names, or ""."""
     return str(resource.metadata.labels.get(COMPOSE_SERVICE, ""))
 
 

@@ -56,6 +56,7 @@ class Fabric:
                 options.page_token = page.next_page_token
 
     def get(self, kind: str, namespace: str, name: str) -> Any | None:
+        """Fetches one resource by kind and name, or returns None if it does not exist."""
         method = getattr(rpc, f"Get{kind}")
         try:
             return getattr(self.call(method, method.request(namespace=namespace, name=name)), kind.lower())

@@ -48,6 +48,7 @@ class Listed:
         self._index = cache(lambda kind, namespace: Indexed(self.all(kind, namespace)))
 
     def get(self, key: Key) -> Resource | None:
+        """Returns the stored resource with this key or None, and caches either result."""
         if key not in self._known:
             self._known[key] = _stored(key[0], self._record(key))
         return self._known[key]
@@ -79,6 +80,7 @@ class Listed:
         return self._lists[kind, namespace]
 
     def _records(self, kind: str, namespace: str) -> Iterable[Any]:
+        """Lists the namespace's records of a kind; audience records come only from a live fabric."""
         if kind != AUDIENCE:
             return self._deployed.listed(kind, [(namespace, "")], "")
         if not namespace or not isinstance(self._deployed, Fabric):

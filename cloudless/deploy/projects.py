@@ -137,10 +137,12 @@ def app_write(
 
 
 def volumes_of(spec: WorkloadSpec) -> set[str]:
+    """Returns the names of the persistent volumes that the workload refers to."""
     return {volume.persistent.name for volume in spec.volumes if volume.persistent and volume.persistent.name}
 
 
 def _source(model: ComposeModel, settings: ComposeSettings) -> app_pb2.AppSource:
+    """Returns the app's source record: the Compose files, variables and command-line flags."""
     from cloudless.api.v1 import app_pb2
 
     def relative(path: object) -> str:

@@ -195,6 +195,7 @@ class Deployment:
         return list(dict.fromkeys([*found, *self._mounted_file_findings()]))
 
     def _mounted_file_findings(self) -> Iterable[Finding]:
+        """Returns the findings about the files that the manifests mount; none if they have no volumes."""
         if not any(manifest.spec.volumes for manifest in self._read.manifests):
             return ()
         from cloudless.deploy import mounted_files  # a workload without volumes is applied without it
@@ -284,6 +285,7 @@ class Deployment:
             raise result.error
 
     def _write_app(self, app: AppWrite, previewed: list[Finding]) -> list[Outcome]:
+        """Applies or dry-runs the app, shows its findings, and returns its and its members' outcomes."""
         fabric, namespace, name = self._fabric, app.request.metadata.namespace, app.request.metadata.name
         upload, awaiting = self._front_end.upload, self._front_end.awaiting_images
         try:

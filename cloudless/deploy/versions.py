@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 
 def to_manifest(kind: Kind, item: Message) -> dict[str, Any]:
+    """Returns a stored record's metadata and spec as a manifest dictionary."""
     from cloudless.api.v1.convert import from_proto
     from cloudless.manifest import documents
     from cloudless.resources.document import field_types

@@ -48,6 +48,7 @@ class Writes:
         allow_wider: bool = False,
         taken: Collection[tuple[str, str, str]] = (),
     ) -> None:
+        """Builds the requests for the documents and checks their sizes, without sending any."""
         self._fabric, self._dry_run = fabric, dry_run
         workloads = [document for document in documents if document.kind is WORKLOAD]
         self._batches = list(workload_batches(workloads, dry_run=dry_run, erase_data=erase_data))
@@ -130,6 +131,7 @@ class Writes:
         return outcomes
 
     def _put(self, put: tuple[Document, Any], *, dry_run: bool = False) -> Outcome:
+        """Sends one document's Put, shows its warnings, and returns the outcome, which holds any error."""
         (document, request), kind = put, put[0].kind
         request.dry_run = dry_run or self._dry_run
         try:

@@ -62,6 +62,7 @@ class Api:
     """Holds every message and call of a descriptor set, with its comments."""
 
     def __init__(self, files: FileDescriptorSet) -> None:
+        """Loads the files into a descriptor pool, and indexes their comments by full name."""
         self._pool = descriptor_pool.DescriptorPool()
         self.comments: dict[str, str] = {}  # by full name
         for file in files.file:
@@ -75,6 +76,7 @@ class Api:
         return method
 
     def _read_comments(self, file: descriptor_pb2.FileDescriptorProto) -> None:
+        """Stores the comments of the file's messages, fields, services and methods by full name."""
         names: dict[tuple[int, ...], str] = {}
 
         def walk(message: Any, path: tuple[int, ...], scope: str) -> None:
@@ -120,6 +122,7 @@ def openapi(api: Api) -> dict[str, object]:
 
 
 def _operation(api: Api, route: Route, schemas: dict[str, Any]) -> dict[str, Any]:
+    """Returns the route's OpenAPI operation, and adds the messages that it refers to to `schemas`."""
     method = api.method(route.method)
     request, answer = method.input_type, method.output_type
     stream = method.server_streaming

@@ -21,6 +21,7 @@ _SUBSTITUTIONS: Final = (
 
 
 def main(directory: Path) -> None:
+    """Writes a formatted `_generated_*.py` into the directory for each `_async_*.py` of the client."""
     for source in _PACKAGE.glob("_async_*.py"):
         text = source.read_text()
         for pattern, replacement in _SUBSTITUTIONS:

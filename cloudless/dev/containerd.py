@@ -113,6 +113,7 @@ class PrivateContainerd:
     `selected_series()`."""
 
     def __init__(self, directory: Path, *, isolated: bool = False, series: str | None = None) -> None:
+        """Computes the daemon's paths, with a short socket path if needed, and starts nothing."""
         self.series = selected_series() if series is None else series
         self._isolated = isolated
         self.directory = Path(os.path.realpath(directory))
@@ -260,6 +261,7 @@ class PrivateContainerd:
         return lines[-1] if lines else "its log is empty"
 
     def _remove_shim_socket(self, bundle: Path) -> None:
+        """Deletes the socket that the bundle names, if it is in the shims' directory, and ignores errors."""
         with contextlib.suppress(OSError):
             address = (bundle / "address").read_text().strip().removeprefix("unix://")
             if Path(address).parent == _SHIM_SOCKETS:
@@ -294,6 +296,7 @@ def _is_containerd(arguments: Sequence[str]) -> bool:
 
 
 def _is_shim_of(arguments: Sequence[str], address: str) -> bool:
+    """Returns whether the command line is that of a shim of the containerd at this address."""
     if not Path(arguments[0]).name.startswith("containerd-shim"):
         return False
     return any(flag == "-address" and value == address for flag, value in itertools.pairwise(arguments))
@@ -317,6 +320,7 @@ def _init_of(bundle: Path) -> ProcessId | None:
 
 
 def _cgroup_of(bundle: Path) -> str:
+    """Returns the cgroup path in the bundle's OCI spec, or "" if it cannot be read."""
     with contextlib.suppress(OSError, ValueError, KeyError):
         return str(json.loads((bundle / "config.json").read_bytes())["linux"]["cgroupsPath"])
     return ""

@@ -360,6 +360,7 @@ DASHBOARDS: Final = (FABRIC, NODES, SCHEDULING, WORKLOADS, RAFT, NETWORK, RUNTIM
 
 
 def main(folder: Path) -> None:
+    """Writes each dashboard as a JSON file into the directory."""
     for dashboard in DASHBOARDS:
         text = json.dumps(build(dashboard), indent=2, ensure_ascii=False)
         (folder / f"{dashboard.name}.json").write_text(text + "\n")

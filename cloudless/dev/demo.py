@@ -98,6 +98,7 @@ def fabric() -> LocalFabric:
 
 
 def up(coordinators: int) -> int:
+    """Starts the missing parts of the demo fabric and its web workload, prints hints, and returns 0."""
     progress = Progress()
     reason = why_no_containers()
     # a fallback to processes would look like a run on that containerd
@@ -218,6 +219,7 @@ def _page_text(page: str) -> str:
 
 
 def down() -> int:
+    """Stops the demo's processes, removes its containers and its directory, and returns 0."""
     if not DIRECTORY.exists():
         print("Nothing to remove.")
         return 0

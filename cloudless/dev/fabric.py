@@ -128,6 +128,7 @@ class LocalFabric:
         return subprocess.Popen(argv, **options)
 
     def _run(self, argv: Sequence[str], stdin: str | None = None, **options: Any) -> subprocess.CompletedProcess[str]:
+        """Runs the command to its end and returns its status and text output, without raising on failure."""
         given, pipe = subprocess.DEVNULL if stdin is None else subprocess.PIPE, subprocess.PIPE
         with self.popen(argv, stdin=given, stdout=pipe, stderr=pipe, text=True, **options) as process:
             try:
@@ -496,6 +497,7 @@ class LocalFabric:
         )
 
     def ready_nodes(self) -> list[str]:
+        """Returns the ids of the Ready nodes, or an empty list if the query fails."""
         try:
             return [n["node"]["id"] for n in self.get("nodes") if n["node"].get("state") == "Ready"]
         except CloudlessError:

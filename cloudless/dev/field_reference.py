@@ -43,6 +43,7 @@ def _page(format: str, manual: str, link: str, lines: Iterable[str]) -> str:
 
 
 def _sections(roots: Iterable[Table]) -> Iterator[str]:
+    """Yields a Markdown heading and field rows for each table that is reachable from the roots."""
     for table in reachable(roots):
         yield from (f"## {table.name}", "")
         yield from _rows("Field", table.fields)
@@ -63,6 +64,7 @@ def _rows(heading: str, fields: Mapping[str, Field]) -> Iterator[str]:
 
 
 def _note(field: Field) -> str:
+    """Returns a field's table cell: its text, its remedy and the values that are accepted silently."""
     remedy = "" if field.remedy == "leave it out" else field.remedy
     note = "; ".join(filter(None, (field.text, remedy)))
     values = [f"`{value}`" for value in field.unless if value not in (ANYTHING, "", *OFF[1:])]

@@ -135,6 +135,7 @@ def build_web_image(out_tar: Path, reference: str, *, www: Mapping[str, bytes | 
 
 
 def _layer(binaries: Sequence[Path], files: Mapping[str, bytes | str]) -> bytes:
+    """Returns an uncompressed tar of the files, the binaries, busybox's links and the base directories."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w", format=tarfile.USTAR_FORMAT) as layer:
         made: set[str] = set()
@@ -169,6 +170,7 @@ def _layer(binaries: Sequence[Path], files: Mapping[str, bytes | str]) -> bytes:
 
 
 def _applets(busybox: Path) -> list[str]:
+    """Runs `busybox --list`, and returns the sorted names of its applets."""
     listed = subprocess.run([str(busybox), "--list"], capture_output=True, text=True, check=True).stdout.split()
     return sorted(name for name in set(listed) if name != "busybox" and "/" not in name)
 

@@ -50,6 +50,7 @@ def page() -> str:
 
 
 def _kind(document: type[Document], headings: dict[object, str]) -> Iterator[str]:
+    """Yields the Markdown section of one kind: its top-level fields and the tables of its spec."""
     name = document.kind.name
     yield from (f"## {name}", "", "| Field | Description |", "|---|---|")
     yield from (f"| `{key}` | {_escaped(text)} |" for key, text in document.field_docs.items())

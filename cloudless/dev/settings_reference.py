@@ -57,6 +57,8 @@ def page() -> str:
 
 
 def _settings_tables(program: str, cls: type) -> Iterator[str]:
+    """Yields the Markdown lines of a program's settings, with one table for each section."""
+
     def section(leaf: Leaf) -> str:
         """Returns the top-level key that the setting is nested under; empty for a top-level setting."""
         return leaf.path[0] if len(leaf.path) > 1 else ""

@@ -34,6 +34,7 @@ def datagram(key_sha256: str, *, port: int) -> bytes:
 
 
 def is_call(received: bytes) -> bool:
+    """Returns whether the datagram starts with a call's magic bytes, without verifying it."""
     return received.startswith(_MAGIC)
 
 

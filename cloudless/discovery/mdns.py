@@ -84,6 +84,7 @@ class _OnlyFromLan(asyncio.DatagramProtocol):
         self._inner = inner
 
     def datagram_received(self, data: bytes, addr: tuple[Any, ...]) -> None:
+        """Passes the datagram on if its sender has a LAN address, and drops it otherwise."""
         if is_on_lan(addr[0]):
             self._inner.datagram_received(data, addr)
 
@@ -100,6 +101,7 @@ async def query(tags: Collection[str]) -> list[str]:
 
 
 def hosts_of(service: AsyncServiceInfo) -> list[str]:
+    """Returns the LAN addresses among the service's first few, or none if it has no port."""
     return [host for host in service.parsed_addresses()[:_ADDRESSES_MAX] if service.port and is_on_lan(host)]
 
 

@@ -40,6 +40,7 @@ def spans(networks: tuple[str, ...], without: tuple[str, ...] = ()) -> tuple[Spa
 
 
 def minus(whole: Iterable[Span], removed: Sequence[Span]) -> tuple[Span, ...]:
+    """Returns the half-open address ranges of `whole` that are left without the sorted `removed`."""
     left: list[Span] = []
     for first, end in whole:
         start = first

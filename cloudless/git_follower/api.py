@@ -28,6 +28,7 @@ class Api:
     that time. Methods raise CloudlessError."""
 
     def call(self, method: str, request: Message) -> Any:
+        """Opens a connection, makes one unary call by method name, and returns its response."""
         with _connected() as (stub, metadata):
             return getattr(stub, method)(request, timeout=TIMEOUT_S, metadata=metadata)
 

@@ -116,6 +116,7 @@ def _distribute(api: Api, request: pb.ApplyGitCommitRequest, key: str, archive: 
 
 
 def _chunks(file: IO[bytes], node: str, reference: str) -> Iterator[pb.ImportBuiltImageRequest]:
+    """Yields an image import's messages: its start, the file's data in chunks, and its end."""
     yield pb.ImportBuiltImageRequest(start={"node_id": node, "reference": reference})
     while data := file.read(_CHUNK_BYTES):
         yield pb.ImportBuiltImageRequest(data=data)

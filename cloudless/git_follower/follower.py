@@ -70,6 +70,7 @@ class Poller:
             self._woken.set()
 
     def run(self) -> None:
+        """Polls the app's repository while it has work, waiting between polls and surviving any error."""
         while (work := self._work) is not None:
             try:
                 delay_s = self.poll(work)

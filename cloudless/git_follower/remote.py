@@ -86,6 +86,7 @@ class Remote:
             raise Unavailable(f"cannot fetch {self._source.url}: {self._explained(error)}") from None
 
     def _client(self, address: Address, stack: ExitStack) -> object:
+        """Returns a dulwich client for the address's scheme with its credentials, closed by the stack."""
         if address.scheme == "git":
             return git.TCPGitClient(address.host, address.port, timeout=TIMEOUT_S)
         if address.scheme == "ssh":

@@ -58,6 +58,7 @@ def _new_key() -> tuple[dict[str, bytes], str]:
 
 
 def serialized_key(key: Any) -> bytes:
+    """Returns the private key in OpenSSH format, unencrypted."""
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
     return bytes(key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()))

@@ -26,6 +26,7 @@ class PinnedSsh(SSHVendor):
     def run_command(  # type: ignore[override]
         self, host: str, command: bytes, username: str | None = None, port: int | None = None, **options: object
     ) -> _Connection:
+        """Connects, checks the host key, logs in with the deploy key, and returns the running command."""
         key = self._key()
         transport = paramiko.Transport(socket.create_connection((host, port or 22), self._timeout_s))
         try:

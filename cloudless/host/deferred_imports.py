@@ -18,6 +18,7 @@ _replacing: Final = threading.Lock()
 
 class _Deferred(ModuleType):
     def __getattr__(self, attribute: str) -> object:
+        """Removes the proxy, imports the real module, and returns its attribute."""
         _remove_proxy(self.__name__)
         return getattr(importlib.import_module(self.__name__), attribute)
 

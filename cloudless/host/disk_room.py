@@ -9,6 +9,7 @@ SMALL_DISK_SHARE: Final = 10  # on a small disk, the threshold is a tenth of its
 
 
 def reserve_bytes(total_bytes: int) -> int:
+    """Returns the bytes to keep free: a fixed amount, or a share of a small disk if that is less."""
     return min(LEFT_BYTES_MIN, total_bytes // SMALL_DISK_SHARE)
 
 

@@ -15,6 +15,7 @@ REMEDY: Final = "point the name at an ingress node in DNS; if a router forwards 
 
 
 def addresses_of(name: str) -> set[str]:
+    """Returns the IP addresses that the name resolves to, or an empty set if the lookup fails."""
     try:
         return {str(found[4][0]) for found in socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)}
     except (OSError, UnicodeError):

@@ -43,6 +43,7 @@ def link_or_copy(source: Path, target: Path) -> None:
 
 
 def _sync(path: Path, flags: int = 0) -> None:
+    """Opens and fsyncs a file or directory; a directory is skipped on systems other than POSIX."""
     if portable.POSIX or path.is_file():
         with opened(path, flags if portable.POSIX else os.O_RDWR) as descriptor:
             os.fsync(descriptor)

@@ -57,6 +57,7 @@ class IdleTime:
         return min((*known, *self._terminal_idle_times_ms(sessions or [])), default=math.inf)
 
     def close(self) -> None:
+        """Closes the descriptors of all open input devices."""
         while self._inputs:
             os.close(self._inputs.popitem()[1])
 

@@ -63,6 +63,7 @@ class Logins:
         return [self._parse_login(block) for block in blocks if "User" in block and block.get("State") != "closing"]
 
     def _parse_login(self, properties: dict[str, str]) -> Login:
+        """Builds a login from logind's session properties, treating a tty that runs `startx` as X11."""
         uid, kind, has_seat = int(properties["User"]), properties.get("Type", ""), bool(properties.get("Seat"))
         is_away = properties.get("LockedHint") == "yes" or (kind != "tty" and properties.get("IdleHint") == "yes")
         if kind == "tty" and has_seat and uid in map(owner_of, self.files("tmp/.X11-unix/X*")):
@@ -126,6 +127,7 @@ class Logins:
 
 
 def owner_of(path: Path) -> int | None:
+    """Returns the uid that owns the path, or None if it cannot be read."""
     try:
         return path.stat().st_uid
     except OSError:

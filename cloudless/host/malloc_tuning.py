@@ -50,6 +50,7 @@ async def trim_when_quiet(*, collects: bool = True) -> None:
 
 
 def _call_libc(function: str, *arguments: int) -> None:
+    """Calls the function of the C library, and does nothing if it is missing."""
     with contextlib.suppress(AttributeError, OSError):  # another C library
         getattr(_libc(), function)(*arguments)
 

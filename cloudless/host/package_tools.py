@@ -22,6 +22,7 @@ PINS: Final = {"uv": "uv==0.14.1", "rattler": "py-rattler==0.30.2"}  # by module
 
 
 def cache_directory(name: str) -> Path:
+    """Returns the path `cloudless/NAME` in the user's cache directory, without creating it."""
     return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "cloudless", name)
 
 

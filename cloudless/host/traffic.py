@@ -37,10 +37,12 @@ def of_process(pid: int) -> Traffic | None:
 
 
 def _counters(path: Path) -> dict[str, Traffic]:
+    """Returns the received and sent bytes of each interface in a /proc/net/dev file, by name."""
     lines = (line.rpartition(":") for line in path.read_text(errors="replace").splitlines()[2:])
     return {name.strip(): Traffic(int(values.split()[0]), int(values.split()[8])) for name, _, values in lines}
 
 
 def _sum(parts: Iterable[Traffic]) -> Traffic | None:
+    """Returns the total of the counters, or None if there are none."""
     found = list(parts)
     return Traffic(*map(sum, zip(*found, strict=True))) if found else None

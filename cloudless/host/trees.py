@@ -83,6 +83,7 @@ def _remove_entry(name: str, parent: int) -> bool:
 
 
 def _remove_if_empty(name: str, parent: int | None) -> bool:
+    """Removes an empty directory and returns True, or False if it has entries; a mount point raises."""
     try:
         os.rmdir(name, dir_fd=parent)
     except OSError as error:

@@ -66,6 +66,7 @@ def openings_in(config: Mapping[str, Any]) -> list[str]:
 
 
 def find(program: str) -> str | None:
+    """Returns the program's path from PATH or else from the usual install directories, or None."""
     return shutil.which(program) or shutil.which(program, path=os.pathsep.join(DIRECTORIES))
 
 
@@ -93,6 +94,7 @@ class Lima(Guest):
         return str(self._instance()["status"]).lower()  # the machine of a broken instance may still run
 
     def create(self) -> None:
+        """Creates the Lima instance, sized from the Mac's cores and memory, without starting it."""
         config = template(cores=psutil.cpu_count() or 1, memory_bytes=psutil.virtual_memory().total)
         with tempfile.TemporaryDirectory() as directory:
             path = Path(directory, "guest.yaml")

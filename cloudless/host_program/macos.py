@@ -38,6 +38,7 @@ class MacOs(System):
         self._plist = Path.home() / f"Library/LaunchAgents/{LABEL}.plist"
 
     def guest(self, name: str) -> lima.Lima:
+        """Returns the Lima guest of that name, after removing LIMA_HOME from the process's environment."""
         # Lima's login item does not get this variable, so the instance has to be in the default directory.
         os.environ.pop("LIMA_HOME", None)
         return lima.Lima(name)
@@ -51,11 +52,13 @@ class MacOs(System):
         """Returns None, because only callbacks of the Network framework report that."""
 
     def write_launcher(self) -> None:
+        """Writes the executable shell script that runs this program with its arguments."""
         self.launcher.parent.mkdir(parents=True, exist_ok=True)
         self.launcher.write_text(f'#!/bin/sh\nexec {shlex.join(self._program)} "$@"\n')
         self.launcher.chmod(0o755)
 
     def enable_service(self) -> None:
+        """Replaces the launch agent and loads it, so that the service runs now and at each login."""
         self.disable_service()
         job = {
             "Label": LABEL,
@@ -74,6 +77,7 @@ class MacOs(System):
             raise FailedPrecondition(f"cannot start the service: {error}", remedy=remedy) from None
 
     def disable_service(self) -> None:
+        """Deletes the launch agent's plist, unloads the job, and waits for a while until it is gone."""
         self._plist.unlink(missing_ok=True)
         job = f"gui/{os.getuid()}/{LABEL}"
         with suppress(FailedPrecondition):  # both commands fail once the job is not loaded
@@ -83,6 +87,7 @@ class MacOs(System):
                 time.sleep(1)
 
     def remove_files(self) -> None:
+        """Deletes the launcher and the program's whole home directory."""
         self.launcher.unlink(missing_ok=True)
         shutil.rmtree(self.home.directory)
 

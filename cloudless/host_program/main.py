@@ -36,6 +36,7 @@ def main() -> None:
 
 
 def this_system() -> System:
+    """Returns the Windows or macOS implementation, and raises FailedPrecondition on other systems."""
     if sys.platform == "win32":
         from cloudless.host_program.windows import Windows
 
@@ -69,6 +70,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _run(given: argparse.Namespace) -> int:
+    """Runs the parsed join, service, uninstall, status, start or stop; returns its exit status."""
     system = this_system()
     if given.command == "join":
         jwt, download = invitation_in(sys.stdin.buffer.read(_INPUT_BYTES_MAX), sha256=given.sha256)

@@ -58,6 +58,7 @@ class Reporter:
     """Makes the reports for one run of the guest."""
 
     def __init__(self, system: System) -> None:
+        """Finds the host's processes that run the guest, and starts with no CPU samples."""
         self._system = system
         self._machines: list[psutil.Process] = []
         for process in psutil.process_iter():
@@ -75,6 +76,7 @@ class Reporter:
         self._samples.append(CpuTimes(busy_s + times.idle, busy_s, guest_s, self._machines_s()))
 
     def report(self) -> dict[str, Any]:
+        """Returns the host's power, idle time, CPU load, metering and time zone as a dictionary."""
         source, charge_percent = power()
         zone = self._time_zone()
         offset = datetime.now().astimezone(zone).utcoffset()
@@ -97,6 +99,7 @@ class Reporter:
         return None
 
     def _time_zone(self) -> tzinfo | None:
+        """Returns the local time zone, which it reloads at intervals, or None if it is unknown."""
         if time.monotonic() >= self._zone_due_s:  # a laptop travels
             self._zone, self._zone_due_s = None, time.monotonic() + _ZONE_INTERVAL_S
             with suppress(LookupError, ValueError, OSError), warnings.catch_warnings(action="ignore"):

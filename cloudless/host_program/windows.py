@@ -52,6 +52,7 @@ class Windows(System):
         return (ctypes.windll.kernel32.GetTickCount() - last.tick_ms) % 2**32 / 1000  # both wrap after 49 days
 
     def is_metered(self) -> bool | None:
+        """Returns whether Windows reports the connection as metered, or None if that is unknown."""
         hint = _ConnectivityHint()
         read = getattr(ctypes.windll.iphlpapi, "GetNetworkConnectivityHint", None)
         if read is None or read(ctypes.byref(hint)) != 0:
@@ -59,6 +60,7 @@ class Windows(System):
         return _IS_METERED.get(hint.cost)
 
     def write_launcher(self) -> None:
+        """Writes the batch file that runs this program with its own Python."""
         # With the variable, the file is ASCII also if the user's name is not.
         home = rf"%LOCALAPPDATA%\{PROGRAM}"
         self.launcher.parent.mkdir(parents=True, exist_ok=True)
@@ -72,6 +74,7 @@ class Windows(System):
         self._start_detached(command, subprocess.DETACHED_PROCESS)
 
     def disable_service(self) -> None:
+        """Removes the program from the user's Run key, without stopping a running service."""
         with winreg.CreateKey(winreg.HKEY_CURRENT_USER, RUN_KEY) as key, suppress(FileNotFoundError):
             winreg.DeleteValue(key, PROGRAM)
 

@@ -84,6 +84,7 @@ class Wsl(Guest):
         return RUNNING if self.name in output_of(_wsl_command("--list", "--running", "--quiet")).split() else STOPPED
 
     def create(self) -> None:
+        """Installs Debian as a WSL 2 distribution without launching it; raises if a restart is needed."""
         if not self.names():
             say("WSL makes its first distribution the default. After adding your own, run `wsl --set-default NAME`.")
         place = ("--name", self.name, "--location", str(self._disk))
@@ -122,12 +123,14 @@ class Wsl(Guest):
         return []
 
     def warnings(self) -> list[str]:
+        """Returns the warnings about root and the network, and a third if networking is mirrored."""
         if self.state() == RUNNING and self.output_of("wslinfo --networking-mode 2>/dev/null || :") == "mirrored":
             return [_ROOT_WARNING, _NETWORK_WARNING, _MIRRORED_WARNING]
         return [_ROOT_WARNING, _NETWORK_WARNING]
 
 
 def _wsl_command(*words: str) -> list[str]:
+    """Returns the wsl.exe command line for the words; raises FailedPrecondition without wsl.exe."""
     if not (program := shutil.which("wsl.exe")):
         raise FailedPrecondition("this Windows has no wsl.exe", remedy="update to Windows 11")
     return [program, *words]

@@ -300,6 +300,7 @@ class CertificateAuthority:
         return False
 
     def _replace_issuing(self, issuing: x509.Certificate) -> None:
+        """Writes the new issuing certificate to `issuing.pem`, and uses it from now on."""
         write_private(self._directory / "issuing.pem", to_pem(issuing))
         self._issuing = issuing
 
@@ -372,6 +373,7 @@ class CertificateAuthority:
         usages: list[x509.ObjectIdentifier],
         unit: str = "",
     ) -> IssuedCertificate:
+        """Signs a leaf certificate that ends no later than its issuer, and returns it with its chain."""
         issuing, now_ms = self._issuing, self._clock.now_ms()
         issuing_begins_at_ms, issuing_expires_at_ms = begins_at_ms(issuing), ends_at_ms(issuing)
         if now_ms >= issuing_expires_at_ms:

@@ -110,6 +110,7 @@ def _write_next(directory: Path, root: PrivateKey | None, issuing: PrivateKey) -
 
 
 def _remove_next(directory: Path) -> None:
+    """Deletes the files of the next root and issuing keys, and syncs the directory."""
     for name in (NEXT_ROOT_KEY, NEXT_ISSUING_KEY):
         (directory / name).unlink(missing_ok=True)
     sync_directory(directory)

@@ -71,6 +71,7 @@ def cross_certificate(root: x509.Certificate, *, issuer: x509.Certificate, signe
 
 
 def is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
+    """Returns whether the issuer directly signed the certificate, without checking validity periods."""
     try:
         certificate.verify_directly_issued_by(issuer)
     except (ValueError, TypeError, InvalidSignature):

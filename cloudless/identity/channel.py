@@ -110,6 +110,7 @@ class _Bearer(grpc.AuthMetadataPlugin):  # type: ignore[misc]
         self._token = token
 
     def __call__(self, context: object, callback: Any) -> None:
+        """Passes the current token to gRPC's callback as authorization metadata, or else the error."""
         try:
             metadata = ((AUTHORIZATION_METADATA, f"Bearer {self._token()}"),)
         except CloudlessError as error:
@@ -119,6 +120,7 @@ class _Bearer(grpc.AuthMetadataPlugin):  # type: ignore[misc]
 
 
 def _channel_credentials(credentials: Credentials) -> grpc.ChannelCredentials:
+    """Returns mutual TLS credentials if there is a key, else TLS with the bearer token, if any."""
     if not credentials.key_pem:
         tls = grpc.ssl_channel_credentials(root_certificates=credentials.bundle_pem)
         if credentials.token is None:

@@ -108,6 +108,7 @@ def read_certificate(pem: bytes) -> CertificateInfo:
 
 
 def _uris(extensions: x509.Extensions) -> list[str]:
+    """Returns the URIs among the subject alternative names, or an empty list without that extension."""
     try:
         names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:

@@ -146,6 +146,7 @@ class Renewer:
             self._take(self._unsaved)
 
     async def _retry_save(self) -> None:
+        """Tries again to save any unsaved credentials, and keeps them pending if that fails."""
         if self._unsaved is not None:
             with suppress(OSError):  # already logged
                 await asyncio.to_thread(self.save, self._unsaved)

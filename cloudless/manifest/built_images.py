@@ -23,6 +23,7 @@ class PinnedImage:
 
 
 def using(manifest: Manifest, pinned: Mapping[str, PinnedImage]) -> Manifest:
+    """Returns a copy of the manifest whose containers use the pinned images."""
     return replace(manifest, spec=spec_using(manifest.spec, pinned))
 
 

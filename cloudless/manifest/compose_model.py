@@ -25,6 +25,7 @@ class ComposeModel:
     is_app: bool = False
 
     def section(self, key: str) -> dict[str, Mapping[str, Any]]:
+        """Returns the entries of a top-level section, with {} for a missing section or a non-mapping entry."""
         found = self.content.get(key)
         return {k: v if isinstance(v, dict) else {} for k, v in found.items()} if isinstance(found, dict) else {}
 

@@ -168,6 +168,7 @@ class Decoder:
         return False
 
     def _list(self, kind: Type, node: Node, path: str, attributes: Attributes) -> Any:
+        """Decodes a sequence into a tuple, reporting bad items; returns MISSING for any other node."""
         if not self._is(node, SequenceNode, path):
             return MISSING
         assert kind.item is not None
@@ -184,6 +185,7 @@ class Decoder:
         return tuple(value for value in read if value is not MISSING)
 
     def _map(self, node: Node, path: str, scalars: tuple[str, ...]) -> Any:
+        """Decodes a mapping of scalars into texts, reporting other values; MISSING for any other node."""
         if not self._is(node, MappingNode, path):
             return MISSING
         read = {}
@@ -217,6 +219,7 @@ class Decoder:
         return node.text.lower() if node.kind == "bool" else self._text(kind, node, path)
 
     def _text(self, _kind: Type, node: Scalar, path: str) -> Any:
+        """Returns a string scalar's text, or reports any other scalar and returns MISSING."""
         if node.kind == "str":
             return node.text
         self._not_text(node, path)
@@ -230,6 +233,7 @@ class Decoder:
         self.report(path, f"expected text, got {describe(node)}", remedy)
 
     def _number(self, _kind: Type, node: Scalar, path: str) -> Any:
+        """Returns an integer scalar's value, or reports a problem and returns MISSING."""
         if node.kind != "int":
             unquoted = node.kind == "str" and _is_number(node.text)
             remedy = f"remove the quotes: {node.text}" if unquoted else "write digits only"
@@ -250,6 +254,7 @@ class Decoder:
         return node.text.lower() == "true" if node.kind == "bool" else self._mismatch(kind, node, path)
 
     def _choice(self, kind: Type, node: Scalar, path: str) -> Any:
+        """Returns the enum member that the text names, or reports a problem and returns MISSING."""
         words = [member.value for member in kind.cls]
         if node.text in words:
             return kind.cls(node.text)
@@ -269,6 +274,7 @@ class Decoder:
         return self._mismatch(kind, node, path)
 
     def _quantity(self, kind: Type, node: Scalar, path: str) -> Any:
+        """Parses a quantity such as a size or a duration, or reports a problem and returns MISSING."""
         _, remedy, parse = _SCALARS[kind.kind]
         assert parse is not None
         if node.kind == "bool":

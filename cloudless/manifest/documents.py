@@ -87,6 +87,7 @@ class _Classes(Mapping[str, type[Document]]):
         self._known: dict[str, type[Document]] = {c.kind.name: c for c in (Manifest, NodeManifest, NamespaceManifest)}
 
     def __getitem__(self, name: str) -> type[Document]:
+        """Returns the document class of the named kind, which it looks up on first use and caches."""
         if name not in self._known:
             self._known[name] = document_class(self._kinds[name])
         return self._known[name]
@@ -111,6 +112,7 @@ _FIELD_OF: Final[Mapping[str, str]] = {
 
 
 def __getattr__(name: str) -> type[Document]:
+    """Returns the class for `PolicyManifest`, `SecretManifest` or `ServiceManifest` on demand."""
     if name not in ("PolicyManifest", "SecretManifest", "ServiceManifest"):
         raise AttributeError(f"cloudless.manifest has no attribute {name!r}")
     return CLASSES[name.removesuffix("Manifest")]
@@ -140,6 +142,7 @@ class Parsed:
 
     @classmethod
     def from_documents(cls, documents: Iterable[Document], problems: Iterable[FileProblem]) -> Parsed:
+        """Returns a result with the documents sorted into its fields by kind, and with the problems."""
         fields: dict[str, list[Any]] = {"manifests": [], "problems": list(problems)}
         for document in documents:
             fields.setdefault(_FIELD_OF.get(document.kind.name, "rest"), []).append(document)

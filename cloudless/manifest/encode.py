@@ -88,6 +88,7 @@ def _kept(cls: type, field: Field, item: object) -> bool:
 
 
 def _value(field: Field, item: Any) -> object:
+    """Returns a field's value in its manifest form, or None for None or a zero quantity."""
     kind = field.type
     if item is None:
         return None

@@ -155,6 +155,7 @@ def _is_foreign(root: Node) -> bool:
 
 
 def _decode_document(decoder: Decoder, root: Node, namespace: str) -> Document | None:
+    """Decodes one YAML document by its kind, or reports why it is no manifest and returns None."""
     decoder.positions[""] = (root.line, root.column)
     if not isinstance(root, Mapping):
         remedy = "write apiVersion, kind, metadata and spec"

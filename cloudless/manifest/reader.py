@@ -28,6 +28,7 @@ class DocumentReader:
     """Implements `cloudless.resources.document.Reader`. Creating one reports unknown top-level fields."""
 
     def __init__(self, cls: type[Document], decoder: Decoder, root: Mapping, namespace: str) -> None:
+        """Prepares to read the document, and reports its unknown top-level fields."""
         self.file = decoder.file
         self.root = root
         self._decoder = decoder
@@ -42,6 +43,7 @@ class DocumentReader:
         return bool(self._decoder.problems)
 
     def metadata(self) -> Metadata:
+        """Decodes the document's metadata, filling in the default namespace if it applies."""
         metadata = self._object("metadata", Metadata())
         return replace(metadata, namespace=metadata.namespace or self._namespace)
 
@@ -49,10 +51,12 @@ class DocumentReader:
         return self._object("spec", cls() if base is None else base)
 
     def _object(self, key: str, base: S) -> S:
+        """Decodes the top-level key on top of `base`, or returns `base` if the key is absent."""
         node = self.root.items.get(key)
         return base if node is None else self._decoder.object(type(base), node, key, base=base)
 
     def text(self, key: str) -> str:
+        """Returns the top-level key's text, or "" if it is absent or invalid."""
         node = self.root.items.get(key)
         value = MISSING if node is None else self._decoder.value(Type("text"), node, key, ())
         return "" if value is MISSING else str(value)

@@ -124,11 +124,13 @@ def is_kubernetes(version: str, kind: str) -> bool:
 
 
 def snake(key: str) -> str:
+    """Converts a camelCase key to snake_case."""
     return re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "_", key).lower()
 
 
 @cache
 def fields(cls: Any) -> tuple[Field, ...]:
+    """Returns a dataclass's manifest fields, with `minReadySeconds` as a second key for `min_ready_ms`."""
     hints = field_hints(cls)
     rows = []
     for field in dataclasses.fields(cls):
@@ -155,6 +157,7 @@ def _is_map(hint: object) -> bool:
 
 
 def _type(hint: object) -> Type:
+    """Returns the schema type for a Python type hint; an unsupported scalar raises KeyError."""
     origin = typing.get_origin(hint)
     if origin is tuple:
         return Type("list", item=_type(typing.get_args(hint)[0]))

@@ -75,4 +75,5 @@ SERVICES: Final = (
 
 
 def service_of(url: str) -> Service | None:
+    """Returns the first known service whose pattern matches the URL, or None."""
     return next((service for service in SERVICES if re.match(service.pattern, url, re.IGNORECASE)), None)

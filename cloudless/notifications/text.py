@@ -27,6 +27,7 @@ _MARKDOWN: Final = re.compile(
 
 
 def _escape_markdown(text: str) -> str:
+    """Strips each line, disarms mentions, and escapes Markdown characters outside URLs."""
     text = re.sub(r"(?m)^[ \t]+|[ \t]+$", "", text)  # an indented line would be code
     return _MARKDOWN.sub(lambda found: found["url"] or f"{found[0][:-1]}\\{found[0][-1]}", _unmentioned(text))
 

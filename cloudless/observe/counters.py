@@ -34,6 +34,7 @@ class LoopCounter(Collector):
         zeros: Iterable[str] = (),
         registry: CollectorRegistry = REGISTRY,
     ) -> None:
+        """Starts the label values in `zeros` at 0, and registers the counter with Prometheus."""
         self._name = name
         self._documentation = documentation
         self._labels = tuple(labels)

@@ -31,6 +31,7 @@ class Series:
             self._exemplars[bucket] = Exemplar(dict(exemplar), amount, time.time())
 
     def add_to(self, family: HistogramMetricFamily, labels: Sequence[str]) -> None:
+        """Adds this series to the metric family as cumulative buckets, with its exemplars and sum."""
         total, buckets = 0, []
         for bucket, (bound, count) in enumerate(zip((*self._bounds, float("inf")), self._counts, strict=True)):
             total += count
@@ -54,6 +55,7 @@ class LoopHistogram(Collector):
         buckets: Sequence[float],
         registry: CollectorRegistry = REGISTRY,
     ) -> None:
+        """Registers the histogram with Prometheus; one without labels gets its only series at once."""
         self._name = name
         self._documentation = documentation
         self._labels = tuple(labels)
@@ -64,6 +66,7 @@ class LoopHistogram(Collector):
         registry.register(self)
 
     def series(self, *values: str) -> Series:
+        """Returns the series for these label values, and creates it on first use."""
         found = self._series.get(values)
         if found is None:
             found = self._series[values] = Series(self._bounds)

@@ -56,6 +56,7 @@ def redact(_logger: object, _method: str, event: MutableMapping[str, Any]) -> Mu
 
 
 def _redact_value(value: object, secrets: list[redaction.SecretValues], depth: int = 0) -> object:
+    """Returns the value with keys, tokens and known secrets masked, also inside containers."""
     if isinstance(value, str):
         if "PRIVATE KEY" in value:
             return _REDACTED

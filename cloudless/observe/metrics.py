@@ -79,6 +79,7 @@ async def serve(
     in_flight = 0
 
     async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Answers one HTTP request and closes the connection, or aborts it if too many are in flight."""
         nonlocal in_flight
         if in_flight >= _REQUESTS_AT_ONCE:
             writer.transport.abort()

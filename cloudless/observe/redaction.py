@@ -59,6 +59,7 @@ class SecretValues:
     """
 
     def __init__(self, values: Iterable[bytes], *, replica: str = "", namespace: str = "") -> None:
+        """Indexes the values, and registers them globally for redaction."""
         self.replica = replica
         self.namespace = namespace
         self._index(values, fragments=bool(replica))

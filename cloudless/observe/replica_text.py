@@ -26,6 +26,7 @@ _QUOTATION: Final = re.compile(r"exit (?:code|status) -?\d+(?: in replica \S+)?:
 
 @remembered
 def _passwords_of(assignment: Assignment) -> frozenset[bytes]:
+    """Returns the passwords that are found in the assignment's spec and config maps."""
     entries = (entry for config in assignment.config_maps for entry in config.data.items())
     return passwords_in(assignment.spec) | passwords_among(entries)
 
@@ -87,6 +88,7 @@ class ReplicaMask:
         return replace(status, message=self.message(status.message), containers=containers)
 
     def _secrets(self) -> list[SecretValues]:
+        """Returns the secret values that are known for the replica now, and those kept from earlier."""
         namespace = self._assignment.namespace if self._assignment else None
         now = redaction.known(replica=self._replica_id, namespace=namespace)
         return now + [secret for secret in self._earlier if secret not in now]

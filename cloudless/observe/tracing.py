@@ -174,6 +174,7 @@ class _ActiveSpan:
         return self._span
 
     def __exit__(self, _: type[BaseException] | None, error: BaseException | None, __: TracebackType | None) -> None:
+        """Detaches and ends the span, with an error status for any exception except cancellation."""
         detach(self._token)
         if error is not None and not isinstance(error, asyncio.CancelledError):  # cancellation is not a failure
             reason = error.reason if isinstance(error, CloudlessError) else type(error).__name__
@@ -188,6 +189,7 @@ class _Attached:
         self._context = context
 
     def __enter__(self) -> trace.Span:
+        """Makes the stored trace context current, and returns the invalid span."""
         self._token = attach(self._context)
         return trace.INVALID_SPAN
 

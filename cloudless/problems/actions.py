@@ -28,6 +28,7 @@ _CANDIDATES_MAX: Final = 3  # more nodes than this are a choice that needs the l
 
 
 def actions_of(problem: Problem, resource: Message | None, facts: Facts) -> tuple[Action, ...]:
+    """Returns the actions that the rule for the problem's kind offers, or none without a rule."""
     rule = _RULES.get(problem.kind)
     return () if rule is None else tuple(rule(problem, resource, facts))
 
@@ -92,6 +93,7 @@ def _of_volume(problem: Problem, volume: volume_pb2.PersistentVolume, facts: Fac
 
 
 def _can_fail_over(volume: volume_pb2.PersistentVolume, facts: Facts) -> bool:
+    """Returns whether the volume is not external, and has a synced standby or a ready snapshot."""
     key = volume.metadata.namespace, volume.metadata.name
     has_copy = volume.status.standby.synced_at_ms or key in volumes_with_snapshots(facts)
     return bool(has_copy) and not external_location(volume.spec)
@@ -137,11 +139,13 @@ def _of_storage(problem: Problem, _: object, __: Facts) -> Iterator[Action]:
 
 
 def _of_ingress(problem: Problem, _: ingress_pb2.Ingress | None, facts: Facts) -> Iterator[Action]:
+    """Yields an action for each candidate to become an ingress node, if the problem is that none is."""
     if problem.reason == "NoIngressNode":
         yield from map(_make_ingress_node, _candidates(facts))
 
 
 def _of_gateway(problem: Problem, _: object, facts: Facts) -> Iterator[Action]:
+    """Yields the actions that make the gateway an ingress node, or a candidate node a gateway."""
     if problem.reason == "GatewayWithoutIngress":
         yield _make_ingress_node(problem.name)
     for node in _candidates(facts) if problem.reason == "NoGateway" else ():
@@ -159,6 +163,7 @@ def _of_coordinator(problem: Problem, _: object, facts: Facts) -> Iterator[Actio
 
 
 def _of_upgrade(problem: Problem, _: object, facts: Facts) -> Iterator[Action]:
+    """Yields the actions to retry and to cancel the upgrade, if the facts include one."""
     if facts.upgrade is None:
         return
     release = facts.upgrade.status.upgrade.release
@@ -167,6 +172,7 @@ def _of_upgrade(problem: Problem, _: object, facts: Facts) -> Iterator[Action]:
 
 
 def _of_workflow(problem: Problem, pipeline: trigger_pb2.Pipeline, _: Facts) -> Iterator[Action]:
+    """Yields the action that reruns the failed run, if the problem is LastRunFailed."""
     if problem.reason == "LastRunFailed":
         request = {"namespace": problem.namespace, "id": str(pipeline.failed_run)}
         yield _call("Rerun", "RerunWorkflowRun", request, "The steps that failed or did not finish run again.")
@@ -180,6 +186,7 @@ def _of_backup(problem: Problem, _: object, __: Facts) -> Iterator[Action]:
 
 
 def _of_bucket(problem: Problem, _: object, __: Facts) -> Iterator[Action]:
+    """Yields the action that takes a snapshot, if the bucket's snapshot has failed or is overdue."""
     if problem.reason in ("SnapshotFailed", "SnapshotOverdue"):
         yield _call("Take a snapshot", "RequestBucketSnapshot", _named(problem))
 

@@ -55,6 +55,7 @@ def own_clock(skews_ms: Sequence[int]) -> list[Diagnosis]:
 
 
 def _check_quorum(statuses: Sequence[GetStatusResponse]) -> Diagnosis:
+    """Returns a diagnosis of whether enough voters answer, and of the fault tolerance left."""
     engine = statuses[0].store_engine
     if engine == "etcd":
         return Diagnosis(OK, "quorum", "the engine is etcd: etcd provides the quorum")

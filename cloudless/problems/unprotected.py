@@ -30,10 +30,12 @@ class ProtectionGap(NamedTuple):
 
 
 def snapshot_policy(volume: volume_pb2.PersistentVolume) -> volume_pb2.SnapshotPolicy:
+    """Returns the snapshot policy in the volume's status, or else the one in its spec."""
     return volume.status.snapshots if volume.status.HasField("snapshots") else volume.spec.snapshots
 
 
 def is_disposable(volume: volume_pb2.PersistentVolume) -> bool:
+    """Returns whether the volume's spec asks for no protection, or it has the exemption label."""
     return bool(volume.spec.protection == NO_PROTECTION or volume.metadata.labels.get(EXEMPT) == "true")
 
 

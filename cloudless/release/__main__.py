@@ -38,11 +38,13 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def _build(options: argparse.Namespace) -> Path:
+    """Builds and signs a release unless a current one exists, and returns its directory."""
     architectures = options.architectures or metadata.ARCHITECTURES
     return building.ensure_release(architectures, _report, sdist=checkout.find() is not None)
 
 
 def _verify(options: argparse.Namespace) -> str:
+    """Verifies the release's signature and all its files, and returns a message, or raises."""
     release = metadata.load(options.directory)
     root = release.verify(options.root.read_bytes())
     for name in release.files:
@@ -51,11 +53,13 @@ def _verify(options: argparse.Namespace) -> str:
 
 
 def _sign_downgrade(options: argparse.Namespace) -> str:
+    """Signs the release again so that it may replace newer ones, and returns a message."""
     release = signing.sign_downgrade(options.directory, signing.load_key(signing.key_path()))
     return f"Release {release.id} may now replace every release that was signed before it."
 
 
 def _rotate_key(_: argparse.Namespace) -> str:
+    """Replaces the release key with a new one, and returns a message with its id."""
     key = signing.rotate_key(signing.key_path())
     return (
         f"The new key is {metadata.key_id(key.root)}. Back up {key.path} again. "

@@ -132,5 +132,6 @@ def _publish(output: Output, key: Key, latest: Path) -> metadata.Release:
 
 
 def _prune(directories: Iterable[Path], *, kept: int) -> None:
+    """Deletes all but the `kept` most recently modified directories, ignoring errors."""
     for old in sorted(directories, key=os.path.getmtime)[:-kept]:
         shutil.rmtree(old, ignore_errors=True)

@@ -137,6 +137,7 @@ class Installation:
         return [role for role in ROLES if (units / f"cloudless-{role}.service").exists() or self.script(role).exists()]
 
     def has_updater(self) -> bool:
+        """Returns whether there is a good release, and the updater's script or systemd unit is set up."""
         if self.uses_scripts():
             return self.good.exists() and (self.programs / "updater").exists()
         return self.good.exists() and any(self.units.glob("*.wants/cloudless-updater.path"))
@@ -193,6 +194,7 @@ class _Window:
     left_bytes: int
 
     def read(self, size_bytes: int) -> bytes:
+        """Reads up to this many bytes, but not beyond the end of the window."""
         block = self.file.read(min(size_bytes, self.left_bytes))
         self.left_bytes -= len(block)
         return block

@@ -50,6 +50,7 @@ def ports_warning(exposures: Iterable[exposure_pb2.Exposure], device: str) -> st
 
 
 def _are_loopback(addresses: Iterable[str]) -> bool:
+    """Returns whether every `HOST:PORT` has a loopback address or `localhost`; true for none."""
     for address in addresses:
         host = address.rpartition(":")[0].strip("[]")
         try:

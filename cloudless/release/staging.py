@@ -86,6 +86,7 @@ class Download:
         self.offset += len(data)
 
     def discard(self) -> None:
+        """Deletes the partly downloaded file, if any, and resets the offset to 0."""
         self._path.unlink(missing_ok=True)
         self.offset = 0
 
@@ -112,6 +113,7 @@ class Staging:
         code: Path = Path(__file__),
         environment: Mapping[str, str] = os.environ,
     ) -> None:
+        """Finds the installed release that this code runs from; there is none outside the installed unit."""
         self._role = role
         self._installation = installation = installation or Installation.of_service(environment)
         self._directory = installation.staging(role)
@@ -130,6 +132,7 @@ class Staging:
         return self._running is not None
 
     def status(self, *, owner_allows: bool = True) -> ReleaseStatus:
+        """Returns the confirmed release, any pending upgrade and its result, and why it cannot upgrade."""
         arch = metadata.this_architecture()
         if self._running is None:
             message = f"the {self._role} {_why_no_updater(self._environment)}"
@@ -257,12 +260,14 @@ class Staging:
             return ""
 
     def _read(self, name: str) -> bytes:
+        """Returns the bytes of a file in the staging directory, or b"" if it is missing."""
         try:
             return (self._directory / name).read_bytes()
         except FileNotFoundError:
             return b""
 
     def _clear(self) -> None:
+        """Deletes the whole staging directory, if it exists."""
         with contextlib.suppress(FileNotFoundError):
             remove_tree(self._directory)
 

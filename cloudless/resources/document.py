@@ -108,11 +108,13 @@ class Document:
 
 
 def field_types(cls: type[Document]) -> Mapping[str, Any]:
+    """Returns the document class's evaluated type hints by field name, from a cache."""
     if cls not in _FIELD_TYPES:  # evaluating annotations takes longer than decoding a document
         _FIELD_TYPES[cls] = typing.get_type_hints(cls)
     return _FIELD_TYPES[cls]
 
 
 def document_class(kind: Kind) -> type[Document]:
+    """Imports the kind's `manifest` module, and returns its manifest class."""
     found: type[Document] = getattr(kind.load("cloudless.resources", "manifest"), f"{kind.name}Manifest")
     return found

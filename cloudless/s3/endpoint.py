@@ -101,6 +101,7 @@ class S3Directory:
     _LISTING = ("list_objects_v2", "Contents")  # the operation, and the field of its pages
 
     def __init__(self, location: S3Location) -> None:
+        """Validates the endpoint and the keys, and creates the botocore client without sending a request."""
         from botocore.config import Config  # slow to import, and most programs never get here
 
         check_endpoint(location.endpoint)
@@ -176,6 +177,7 @@ class S3Directory:
         return bytes(data)
 
     def download(self, name: str, **options: str) -> Iterator[bytes]:
+        """Yields the object's content in chunks."""
         with self._translated("read", name):
             body = self._client.get_object(**self._key(name), **options)["Body"]
             with contextlib.closing(body):
@@ -227,6 +229,7 @@ class S3Directory:
             yield from ((entry["Key"].removeprefix(self.prefix), entry) for entry in page.get(self._LISTING[1], ()))
 
     def _pages(self, prefix: str, **options: str) -> Iterator[dict[str, Any]]:
+        """Yields the pages of a listing below the prefix, and raises if there are too many objects."""
         paginator, count = self._client.get_paginator(self._LISTING[0]), 0
         for page in paginator.paginate(Bucket=self._bucket, Prefix=self.prefix + prefix, **options):
             count += max(1, len(page.get(self._LISTING[1], ())) + len(page.get("CommonPrefixes", ())))

@@ -33,4 +33,5 @@ class FirstVersions(S3Directory):
 
 
 def open_directory(location: S3Location) -> S3Directory:
+    """Returns a client that reads objects' first versions if the location asks for it, else a plain one."""
     return FirstVersions(location) if location.first_versions else S3Directory(location)

@@ -48,6 +48,7 @@ def to_json(message: Message) -> str:
 
 
 def _parse(message: Message, body: bytes) -> None:
+    """Fills the message from a JSON body, or raises InvalidArgument."""
     try:
         tree = bounded_json.loads(body, object_pairs_hook=_unique_keys)
     except bounded_json.TooManyValues as error:
@@ -134,6 +135,7 @@ def found(message: Message, name: str) -> list[FieldDescriptor]:
 
 
 def _value(field: FieldDescriptor, name: str, text: str) -> object:
+    """Converts a path or query parameter's text to the field's scalar or enum value, or raises."""
     if field.message_type is not None:
         raise InvalidArgument(f"{name} is an object: send it in the body", reason="BadValue")
     if field.enum_type is not None:

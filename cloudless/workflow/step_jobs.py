@@ -71,6 +71,7 @@ def logged_containers(spec: WorkloadSpec) -> list[str]:
 
 
 def tail_bytes(containers: int) -> int:
+    """Returns how many bytes of log tail each container may keep, given the number of containers."""
     return min(LOG_TAIL_BYTES, LOG_TAILS_BYTES_MAX // containers)
 
 
@@ -85,6 +86,7 @@ def canonical_output(text: str | bytes) -> str:
 
 
 def output_too_large(size_bytes: int) -> InvalidArgument:
+    """Returns the error for a step's output of this size, which exceeds the limit."""
     return InvalidArgument(
         f"the output in CLOUDLESS_OUTPUT has {size_bytes:,} bytes, and the limit is {VALUE_BYTES_MAX // 1024} KiB, "
         f"or {STORED_OUTPUT_BYTES_MAX // 2**20} MiB with spec.bucket; put larger data into CLOUDLESS_FILES",

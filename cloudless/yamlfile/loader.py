@@ -145,6 +145,7 @@ def _text(data: bytes | str, file: str) -> tuple[str, FileProblem | None]:
 
 
 def _join_surrogates(found: re.Match[str]) -> str:
+    """Returns the match's prefix followed by the character that its escaped surrogate pair encodes."""
     high, low = int(found[2], 16) - 0xD800, int(found[3], 16) - 0xDC00
     return found[1] + chr(0x10000 + (high << 10) + low)
 
@@ -221,6 +222,7 @@ class _Composer:
         return _Refused(FileProblem(self.file, line, column, "", message, remedy))
 
     def _report(self, line: int, column: int, message: str, remedy: str) -> None:
+        """Records a problem without raising, unless the limit of problems is reached."""
         if len(self.problems) < PROBLEMS_MAX:
             self.problems.append(FileProblem(self.file, line, column, "", message, remedy))
 
@@ -240,6 +242,7 @@ class _Composer:
         self._anchors.clear()
 
     def _document_end(self, _event: object, _line: int, _column: int) -> None:
+        """Appends the document's root to the results, unless it is empty or null."""
         if self._root is not None and not (isinstance(self._root, Scalar) and self._root.kind == "null"):
             self.documents.append(self._root)
 
@@ -257,6 +260,7 @@ class _Composer:
             raise self._refuse(line, column, message, "use fewer aliases of long values, or split the file")
 
     def _scalar(self, event: Any, line: int, column: int) -> None:
+        """Counts a scalar against the limits, resolves its kind, records its anchor, and adds it."""
         length = utf8_length(event.value)
         self._count(1, line, column)
         self._count_bytes(length, line, column)
@@ -278,6 +282,7 @@ class _Composer:
         self._add(node)
 
     def _alias(self, event: Any, line: int, column: int) -> None:
+        """Adds the anchored node again and counts its size against the limits; raises if it is undefined."""
         node, length = self._anchors.get(event.anchor, (None, 0))
         if node is None and self._within_secret():
             raise self._refuse(line, column, *_unquoted("*"))

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 
 
 def _loops(backend: Backend) -> list[Loop]:
+    """Returns the loops for git, off-site saving and read-back, updates, trials and preparation."""
     from cloudless.coordinator.apps.git.controller import GitController
     from cloudless.coordinator.apps.git.returning import return_from
     from cloudless.coordinator.apps.offsite.copying import ControlPlaneSaving

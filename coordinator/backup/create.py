@@ -128,6 +128,7 @@ async def read_contents(
 async def _contents(
     taken: Snapshot[State], tables: Path | None, engine: str, read_identity: ReadIdentity, clock: Clock
 ) -> Contents:
+    """Encodes the state and reads the identity in a thread, and returns them as a backup's contents."""
     with tracing.span(tracer, "backup.encode") as span, BACKUP_SECONDS.time():
         state, digest, identity = await asyncio.to_thread(_encode, taken, read_identity)
         span.set_attributes({"index": taken.index, "bytes": len(state)})

@@ -142,6 +142,7 @@ class BackupDirectory:
         return lambda stored: (stored.made_at_ms <= now_ms + self._ahead_ms, stored.made_at_ms)
 
     def _check_free_space(self, size_bytes: int) -> None:
+        """Raises DiskFull if writing this many bytes would leave the disk nearly full."""
         usage = shutil.disk_usage(self.directory)
         if disk_room.nearly_full(free_bytes=usage.free - size_bytes, total_bytes=usage.total):
             raise DiskFull(
@@ -156,6 +157,7 @@ class BackupDirectory:
                 (self.directory / name).unlink(missing_ok=True)
 
     def _remove_old(self, written: Path, now_ms: int) -> None:
+        """Deletes the backups beyond the number to keep, but never the one just written."""
         names = OsFilesystem().list_names(self.directory)
         for old in self.surplus(names, newest=written.name, keep=self._keep, now_ms=now_ms):
             (self.directory / old).unlink(missing_ok=True)

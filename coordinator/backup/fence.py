@@ -146,6 +146,7 @@ async def call(credentials: Callable[[], Credentials], address: str, index: int)
 
 
 async def save(data_dir: Path, index: int) -> None:
+    """Writes the index to the fence file in the data directory."""
     await asyncio.to_thread(write_private, data_dir / FILE, str(index).encode())
 
 

@@ -259,6 +259,7 @@ async def after_restore(store: Store[State], info: BackupInfo, own_id: str, *, d
 
 
 async def _wait_until_announced(store: Store[State], own_id: str) -> None:
+    """Waits until this coordinator has a record in the replicated state."""
     while own_id not in store.snapshot.state.coordinators:
         with suppress(WatchLagged, Compacted), closing(store.watch()) as batches:
             while own_id not in store.snapshot.state.coordinators:

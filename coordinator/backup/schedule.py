@@ -93,6 +93,7 @@ class ScheduledBackups:
 
     @property
     def status(self) -> BackupStatus:
+        """Returns the interval, the last backup's time, any failure, and the local and uploaded copies."""
         local = coverage.BackupCopy(self._place, self._last_at_ms, self._covered_ms) if self._last_at_ms else None
         copies = tuple(copy for copy in (local, self._in_bucket()) if copy is not None)
         return BackupStatus(self._interval_ms, self._last_at_ms, self._failure or self._uploads.failure, copies)
@@ -198,6 +199,7 @@ class ScheduledBackups:
         await self._store.propose(event, actor=self._actor)
 
     async def _find_newest(self) -> StoredBackup | None:
+        """Returns the newest backup in the directory, or None if there is none or it cannot be read."""
         try:
             return await asyncio.to_thread(self._directory.newest, now_ms=self._clock.now_ms())
         except OSError:
@@ -233,6 +235,7 @@ class ScheduledBackups:
         self._current(path, now_ms, covered_ms)
 
     async def _write(self, made: Contents, now_ms: int) -> Path:
+        """Writes the backup to the directory in a thread that stops on cancellation, and returns its path."""
         stopping = threading.Event()
         try:
             path = await asyncio.to_thread(

@@ -57,6 +57,7 @@ class Directory:
         return _unique(*(other.enroll_addresses for other in self.others()))
 
     def _refresh_cache(self) -> None:
+        """Recomputes the other coordinators and the address lists, if the coordinators' records changed."""
         known = self._state().coordinators
         if known is self._seen:
             return

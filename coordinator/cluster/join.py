@@ -301,6 +301,7 @@ def _stored_credentials(member_dir: Path, clock: Clock) -> Credentials | None:
 
 
 async def _fetch_identity(addresses: Sequence[str], credentials: Credentials) -> dict[str, bytes]:
+    """Returns the identity files' contents by path, from the first coordinator that answers."""
     answer = await first_answer(
         addresses, credentials, lambda stub, options: stub.FetchIdentity(member_pb2.FetchIdentityRequest(), **options)
     )

@@ -93,6 +93,7 @@ class Mover(LeaderLoop):
         self.wake()
 
     def on_error(self, error: CloudlessError) -> None:
+        """Records the error's message as the move's problem, and logs it if it is new."""
         if error.message != self._status.problem:
             log.info("move.waiting", reason=error.reason, cause=error.message)
         self._status.problem = error.message

@@ -122,6 +122,7 @@ class ReconcileLoop(LeaderLoop, Generic[S, K]):
         self._began_s = 0.0
 
     def begin_term(self) -> None:
+        """Creates a new work queue for this term of leadership, and starts its watch of the store."""
         log.info("reconcile.started", loop=self.name)
         self._queue, self._began_s = _WorkQueue(self), asyncio.get_running_loop().time()
         self.spawn(self._queue.watch())
@@ -171,6 +172,7 @@ class _WorkQueue(Generic[S, K]):
         self._loop = asyncio.get_running_loop()
 
     def close(self) -> None:
+        """Cancels all timers, and sets the queue's depth metric to zero."""
         for timer in self._timers.values():
             timer.cancel()
         self._depth.set(0)
@@ -352,6 +354,7 @@ class _WorkQueue(Generic[S, K]):
         self._resume(key)
 
     def _retry(self, key: K, result: str) -> None:
+        """Counts the failure, and schedules the key again after a backoff, in the same trace."""
         RUNS.labels(self._owner.name, result).inc()
         failures = self._failures[key] = self._failures.get(key, 0) + 1
         self._causes.setdefault(key, tracing.traceparent())  # keep the retry in the same trace
@@ -370,6 +373,7 @@ class _WorkQueue(Generic[S, K]):
         self._mark_later(key, round(ceiling * self._owner._rng.uniform(0.5, 1.0)))
 
     def _wake_at(self, key: K, at_ms: int | None) -> None:
+        """Schedules the key for that time within bounds on the delay, and does nothing for None."""
         if at_ms is not None:
             delay_ms = at_ms - self._owner._store.now_ms()
             self._mark_later(key, min(max(delay_ms, WAKE_MS_MIN), WAKE_MS_MAX))

@@ -39,6 +39,7 @@ def workload_loop(
     weights = weights_of(scheduler)
 
     def reconcile(state: State, key: WorkloadKey, now_ms: int, seed: int) -> workload.Plan:
+        """Returns the workload's plan, and counts its placements in the metrics."""
         namespace, name = key
         plan = workload.reconcile(
             state,

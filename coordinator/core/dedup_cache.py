@@ -36,6 +36,7 @@ class DedupCache:
     __hash__ = None  # type: ignore[assignment]
 
     def get(self, request_id: str) -> RememberedResult | None:
+        """Returns the remembered result of the request, or None if it is unknown or outside the log."""
         for known in self.known:
             answer = known.get(request_id)
             if answer is not None and self.log.oldest.index <= answer.index <= self.log.newest.index:

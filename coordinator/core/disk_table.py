@@ -48,6 +48,7 @@ class DiskTable:
     derive: Callable[[Row | None, Any], Row | None] | None = None
 
     def __post_init__(self) -> None:
+        """Raises ValueError for an invalid name, column type, key or index."""
         if not all(_NAME.fullmatch(name) for name in (self.name, *self.columns)):
             raise ValueError(f"table {self.name}: names must match {_NAME.pattern}")
         if not set(self.columns.values()) <= {int, str, bytes}:

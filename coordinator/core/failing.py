@@ -54,6 +54,7 @@ def failing(state: State, replicas: Iterable[Replica]) -> list[Replica]:
 
 
 def describe_failure(replica: Replica) -> str:
+    """Returns the replica's id with its crash-looping container's message, or else its own."""
     looping = next((container for container in replica.status.containers if container.reason == CRASH_LOOP), None)
     if looping is not None and looping.message:
         return f"{replica.id}: {looping.name}: {looping.message}"

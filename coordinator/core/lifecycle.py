@@ -41,8 +41,10 @@ NODE: Final[dict[N, frozenset[N]]] = {
 
 
 def replica_may(before: P, after: P) -> bool:
+    """Returns whether a replica may go from one phase to the other; staying is always allowed."""
     return before is after or after in REPLICA[before]
 
 
 def node_may(before: N, after: N) -> bool:
+    """Returns whether a node may go from one state to the other; staying is always allowed."""
     return before is after or after in NODE[before]

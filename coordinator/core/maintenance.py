@@ -50,4 +50,5 @@ _NO_MAINTENANCE: Final = Maintenance()
 
 
 def maintenance_of(state: State) -> Maintenance:
+    """Returns the maintenance record, or an empty default."""
     return state.table(Maintenance).get(MAINTENANCE.key(_NO_MAINTENANCE), _NO_MAINTENANCE)

@@ -186,6 +186,7 @@ def _context_uses_schema_4(context: SecurityContext) -> bool:
 
 
 def _report_uses_schema_3(report: ReportNode) -> bool:
+    """Returns whether the report has clock skew, reliability, presence or owner terms."""
     told = report.clock_skew_ms is not None or report.reliability or report.presence
     return bool(told or (report.device and report.device.owner))
 

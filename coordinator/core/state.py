@@ -78,6 +78,7 @@ class Touched:
     __slots__ = ("before", "key", "length")
 
     def __init__(self, key: object, before: Touched | None) -> None:
+        """Links the key to the chain of earlier changes, and cuts old links at regular lengths."""
         self.key = key
         self.before = before
         self.length: int = 1 if before is None else before.length + 1  # including dropped links
@@ -233,6 +234,7 @@ class State:
         return log.oldest.index if len(log) >= log.limit else 0
 
     def with_node(self, node: Node) -> State:
+        """Returns a state with the node stored, its network indexed and its change noted."""
         before = self.nodes.get(node.id)
         state = self
         if (old := before.network if before else None) != node.network:
@@ -300,6 +302,7 @@ class State:
         return replace(cleared._with_index(replica), replicas=replicas, touched_replicas=touched)
 
     def without_replica(self, replica_id: str) -> State:
+        """Returns a state without the replica and its index entries; raises KeyError if it is unknown."""
         before = self.replicas[replica_id]
         touched = Touched(replica_id, self.touched_replicas)
         return replace(self._unindexed(before), replicas=self.replicas.delete(replica_id), touched_replicas=touched)
@@ -464,6 +467,7 @@ def spec_of_generation(record: WorkloadRecord, generation: int) -> WorkloadSpec 
 def _with_host_networks(
     index: Map[str, tuple[str, ...]], node_id: str, networks: tuple[str, ...]
 ) -> Map[str, tuple[str, ...]]:
+    """Returns the index with the node's networks set, or without the node if it has none."""
     if networks:
         return index.set(node_id, networks)
     return index.delete(node_id) if node_id in index else index
@@ -498,5 +502,6 @@ def _add(index: Map[K, Ids], key: K, member: str) -> Map[K, Ids]:
 
 
 def _discard(index: Map[K, Ids], key: K, member: str) -> Map[K, Ids]:
+    """Returns the index without the member, and without the key if its set becomes empty."""
     members = index[key].delete(member)
     return index.set(key, members) if members else index.delete(key)

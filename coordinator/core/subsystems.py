@@ -52,6 +52,7 @@ def _declared() -> dict[str, Subsystem]:
 
 
 def loops(backend: object) -> list[Loop]:
+    """Creates and returns the background loops of all subsystems, without starting them."""
     return [loop for subsystem in _declared().values() for loop in subsystem.loops(backend)]
 
 
@@ -63,4 +64,5 @@ def module_names(part: Part) -> tuple[str, ...]:
 
 
 def load(part: Part) -> tuple[ModuleType, ...]:
+    """Imports and returns every subsystem's modules for this part."""
     return tuple(map(importlib.import_module, module_names(part)))

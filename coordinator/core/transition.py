@@ -68,6 +68,7 @@ class Transition:
         return record
 
     def put_node(self, node: Node) -> None:
+        """Stores the node with this entry's index as its revision, and records the change."""
         self.state = self.state.with_node(replace(node, revision=self.index))
         self._touch(Change("node", node.id))
 
@@ -94,11 +95,13 @@ class Transition:
         self._touch(Change("workload", record.metadata.name, record.metadata.namespace))
 
     def remove_workload(self, namespace: str, name: str) -> None:
+        """Removes the workload, records the change, and emits `workload.deleted`."""
         self.state = self.state.without_workload(namespace, name)
         self._touch(Change("workload", name, namespace, deleted=True))
         self.emit("workload.deleted", f"workload/{namespace}/{name}", "deleted", namespace=namespace)
 
     def put_replica(self, replica: Replica) -> None:
+        """Stores the replica with this entry's index as its revision, and records the change."""
         self.state = self.state.with_replica(replace(replica, revision=self.index))
         self._touch(Change("replica", replica.id, replica.namespace, workload=replica.workload))
 
@@ -132,6 +135,7 @@ class Transition:
         self._touch(Change("coordinator", coordinator.id))
 
     def put(self, table: Table[R], record: R) -> None:
+        """Stores the record with this entry's index as its revision, and records the change."""
         namespace, name = key = table.key(record)
         self.rewrite(table, self.state.table(table.record).set(key, table.with_revision(record, self.index)), key)
         self._touch(Change(table.kind, name, namespace))
@@ -160,6 +164,7 @@ class Transition:
         severity: Severity = Severity.INFO,
         metadata: Mapping[str, str] | None = None,
     ) -> None:
+        """Appends an event with this entry's index, time and actor, and truncates its long texts."""
         # Truncate: part of the text may come from a node, and ten thousand events are kept.
         if len(description) > _DESCRIPTION_MAX:
             description = description[: _DESCRIPTION_MAX - 3] + "..."

@@ -40,6 +40,7 @@ class OwnAddress:
         recorded: Sequence[str],
         member_moved: Callable[[str], None],
     ) -> None:
+        """Determines this machine's address and host name, and publishes them to the directory."""
         self._listen, self._directory, self._member_moved = config.listen, directory, member_moved
         self.api, self._enroll, self._member = api, enroll, member
         self._names = choice.NAME in config.discovery.methods and addresses.is_wildcard(api)
@@ -77,6 +78,7 @@ class OwnAddress:
         listen, directory = self._listen, self._directory
 
         def advertised(configured: tuple[str, ...], bound: str) -> tuple[str, ...]:
+            """Returns the addresses to advertise for a listener, with the host name if none are configured."""
             named = self._name and not listen.advertise and not configured and addresses.is_wildcard(bound)
             by_name = [choice.at_host(bound, self._name)] if named else []
             return (*addresses.advertised(configured, bound, own=self._host), *by_name)

@@ -99,6 +99,7 @@ class SingleEngine:
     """
 
     def __init__(self, parts: EngineDependencies, host: StateHost, storage: Storage) -> None:
+        """Starts a new term after the log's last one, with this member as its leader."""
         self._host = host
         self._apply = host.apply
         self._storage = storage
@@ -165,6 +166,7 @@ class SingleEngine:
         )
 
     async def propose(self, data: bytes, *, term: int | None = None) -> Committed:
+        """Queues the entry and waits until it is on disk and applied; refuses an old term or a full queue."""
         self._check_usable()
         if term is not None and term != self._term:
             raise FailedPrecondition(
@@ -217,6 +219,7 @@ class SingleEngine:
             self._storage.close()
 
     def _check_usable(self) -> None:
+        """Raises the engine's failure, or Unavailable if it is closed."""
         if self._failure is not None:
             raise self._failure.copy()
         if self._closed:
@@ -256,6 +259,7 @@ class SingleEngine:
         task.add_done_callback(self._tasks.discard)
 
     async def _write_off_loop(self, group: list[_Pending]) -> None:
+        """Writes the group to the log in a thread, commits or refuses it, and finishes the flush."""
         try:
             await self._run_blocking(lambda: self._write(group))
         except Exception as error:
@@ -265,6 +269,7 @@ class SingleEngine:
         self._flushed()
 
     def _next_group(self) -> list[_Pending]:
+        """Removes and returns the next bounded group of queued proposals, dropping abandoned ones."""
         group: list[_Pending] = []
         size = 0
         while self._queue and len(group) < GROUP_ENTRIES_MAX and size < GROUP_BYTES_MAX:
@@ -277,6 +282,7 @@ class SingleEngine:
         return group
 
     def _write(self, group: list[_Pending]) -> None:
+        """Numbers the group's entries and appends them to the log, with the new term on the first write."""
         index = self._wal.last_index
         entries = []
         for offset, pending in enumerate(group, start=1):

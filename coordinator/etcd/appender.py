@@ -121,6 +121,7 @@ class Appender:
         return group
 
     async def _append(self, group: list[_Pending]) -> None:
+        """Writes the group in one transaction on the log head, and hands its entries to the replica."""
         keys, head, fence = self._keys, self._replica.head, group[0].term
         entry_term = max(head.term, self._leadership.holder_term, 1)
         first = head.index + 1
@@ -205,6 +206,7 @@ class Appender:
 
     @staticmethod
     def _refuse(group: Iterable[_Pending], error: CloudlessError) -> None:
+        """Fails each unanswered proposal of the group with a copy of the error."""
         for pending in group:
             if not pending.future.done():
                 pending.future.set_exception(error.copy())

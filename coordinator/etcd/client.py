@@ -93,6 +93,7 @@ def if_modified_at(key: bytes, revision: int) -> pb.Compare:
 
 
 def if_created_at(key: bytes, revision: int) -> pb.Compare:
+    """Returns the transaction condition that the key was created at this revision."""
     return pb.Compare(result=pb.Compare.EQUAL, target=pb.Compare.CREATE, key=key, create_revision=revision)
 
 
@@ -227,6 +228,7 @@ class EtcdClient:
         await asyncio.gather(*self._closing)
 
     def _channel(self) -> grpc.aio.Channel:
+        """Returns the cached gRPC channel to the current endpoint, and opens it if needed."""
         endpoint = self.endpoint
         channel = self._channels.get(endpoint)
         if channel is None:

@@ -52,6 +52,7 @@ class IndexFile:
     """Stores the coordinator's applied index on its local disk. `index` is 0 if there is no file. Blocks."""
 
     def __init__(self, filesystem: Filesystem, directory: Path) -> None:
+        """Reads the last applied index from the file, or uses 0 if it is missing or unreadable."""
         self._filesystem = filesystem
         self._path = directory / _FILE
         self.index = 0
@@ -229,6 +230,7 @@ class _Reader:
         return self._machine.rows_index(self.state) if isinstance(self._machine, TableMachine) else 0
 
     def apply(self, entry: LogEntry) -> None:
+        """Applies the entry to this reader's own state and tables, and advances its index."""
         if not is_internal(entry.data):
             applied = self._machine.apply(self.state, entry.data, index=entry.index, term=entry.term)
             self.state = applied.state
@@ -237,6 +239,7 @@ class _Reader:
         self.applied_index, self.applied_term = entry.index, entry.term
 
     def load(self, body: bytes) -> tuple[int, int]:
+        """Replaces the state with a snapshot's and returns its index and term; raises if tables are behind."""
         self.state, self.applied_index, self.applied_term = self._machine.decode(body)
         if self._tables is not None and self._tables.file.index < self.rows_index:
             raise _tables_lost()

@@ -177,6 +177,7 @@ class EtcdEngine:
         STATE.labels("follower").set(not self._told)
 
     async def propose(self, data: bytes, *, term: int | None = None) -> Committed:
+        """Appends the entry through etcd and waits for its result; with a term, only while leading in it."""
         if self._failure is not None:
             raise self._failure.copy()
         if self._closed:
@@ -243,6 +244,7 @@ class EtcdEngine:
         )
 
     async def close(self) -> None:
+        """Lets pending writes finish briefly, cancels all tasks, saves the applied index, and disconnects."""
         if self._closed:
             return
         self._closed = True
@@ -261,6 +263,7 @@ class EtcdEngine:
         await self._client.close()
 
     def _fail(self, error: CloudlessError) -> None:
+        """Records the first failure, stops campaigning and writing, fails all waiters, and notifies."""
         if self._failure is not None:
             return
         self._failure = error

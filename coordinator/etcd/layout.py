@@ -79,6 +79,7 @@ class Keys:
     """Builds the keys under a prefix. Raises InvalidArgument (BadSetting) if it is empty: etcd may have other users."""
 
     def __init__(self, prefix: str) -> None:
+        """Derives the keys from the prefix, and raises InvalidArgument if it is empty."""
         if not prefix:
             raise InvalidArgument(
                 "store.etcd.prefix is empty", reason="BadSetting", remedy="set it to a prefix such as /cloudless/"
@@ -112,6 +113,7 @@ class Keys:
 
 
 def encode_entries(term: int, datas: Sequence[bytes]) -> bytes:
+    """Packs the entries into one value, after a header with their term, count and CRC-32."""
     rest = struct.pack(f"<{len(datas)}I", *map(len, datas)) + b"".join(datas)
     return _HEAD.pack(term, len(datas), zlib.crc32(rest)) + rest
 

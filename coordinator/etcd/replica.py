@@ -119,6 +119,7 @@ class LogFollower:
             )
 
     async def _load(self, install: Callable[[bytes], Awaitable[object]]) -> None:
+        """Loads the log from etcd, and starts again a few times if it is compacted meanwhile."""
         for _ in range(_ATTEMPTS):
             try:
                 await self._load_once(install)
@@ -163,6 +164,7 @@ class LogFollower:
         self.host.load(body)
 
     async def _read_snapshot(self, pointer: SnapshotPointer, revision: int) -> bytes:
+        """Returns the snapshot's joined parts at this revision, and raises Corrupt if they are damaged."""
         parts: list[bytes] = []
         for number in range(pointer.parts):
             answer = await self.client.range(self.keys.part(pointer, number), revision=revision)
@@ -327,6 +329,7 @@ class LogFollower:
         return error
 
     def _raise_failure(self) -> None:
+        """Raises a copy of the follower's failure, and does nothing if it has none."""
         if (error := self._failed_with()) is not None:
             raise error.copy()
 

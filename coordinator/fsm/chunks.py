@@ -56,6 +56,7 @@ _FIXED_BYTES: Final = {1: 8, 5: 4}
 
 
 def _varint(data: bytes, at: int) -> tuple[int, int]:
+    """Decodes the varint at the offset, and returns its value and the next offset."""
     value, shift = 0, 0
     while True:
         byte = data[at]

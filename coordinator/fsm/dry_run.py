@@ -156,6 +156,7 @@ class DryRun:
         return self._compare()
 
     def _enqueue(self, keys: Iterable[WorkloadKey]) -> None:
+        """Queues each workload for reconciliation, unless it is already queued or is an active cron."""
         for key in keys:
             if key not in self._queued and not self._is_active_cron(key):
                 self._queued.add(key)

@@ -79,6 +79,7 @@ class Batch(Command):
 
 
 def _apply_batch(t: Transition, batch: Batch) -> ApplyResult:
+    """Applies the batch's commands in order in one transition, and returns the combined outcome."""
     before = t.state
     for step in batch.steps:
         if step.command is None:

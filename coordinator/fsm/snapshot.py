@@ -110,6 +110,7 @@ def _next_records(records: Iterator[object], size_bytes: Callable[[object], int]
 
 
 def _records(state: State) -> dict[str, Iterator[object]]:
+    """Returns an iterator over the state's records in canonical order for each snapshot field."""
     return {
         "nodes": _by_key(state.nodes),
         "workloads": _by_key(state.workloads),

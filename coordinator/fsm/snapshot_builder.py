@@ -58,6 +58,7 @@ class StateBuilder:
         self._links = LinkIndex.empty()
 
     def add_node(self, node: Node) -> None:
+        """Adds the node, and indexes its host networks and subnets."""
         self._nodes[node.id] = node
         if node.network is not None and node.network.host_networks:
             self._host_networks[node.id] = node.network.host_networks
@@ -74,6 +75,7 @@ class StateBuilder:
             self._near[key] = True
 
     def add_replica(self, replica: Replica) -> None:
+        """Adds the replica, indexes it by workload and node, and counts it as pending or reserved."""
         key, node_id = (replica.namespace, replica.workload), replica.node_id
         self._replicas[replica.id] = replica
         _add(self._by_workload, key, replica.id)
@@ -146,6 +148,7 @@ class StateBuilder:
 
 
 def _add(index: dict[Any, Any], key: Any, member: str) -> None:
+    """Adds the member to the key's mutable set in the index, creating the set if needed."""
     members = index.get(key)
     if members is None:
         members = index[key] = Map[str, bool]().mutate()

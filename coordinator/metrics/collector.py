@@ -178,12 +178,14 @@ def _available_permille(node: Node) -> int:
 
 
 def _used(report: LiveNode | None) -> ResourceAmounts:
+    """Returns the CPU and memory that the node reports as used, or zeros without a report."""
     if report is None or report.usage is None:
         return resources.NOTHING
     return ResourceAmounts(cpu_millis=report.usage.cpu_millis, memory_bytes=report.usage.memory_bytes)
 
 
 def _add_node(gauges: _Gauges, node: Node, report: LiveNode | None, of: Mapping[str, ResourceAmounts]) -> None:
+    """Sets one node's gauges: its info, readiness, link and battery, and CPU and memory by amount."""
     device = node.device
     kind = str(device.device_class or "")
     gauges.put("cloudless_node_info", 1, node.id, node.region, node.zone, kind, device.arch, device.agent_version)

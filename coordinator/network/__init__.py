@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 
 def _loops(backend: Backend) -> list[Loop]:
+    """Returns a list of one loop, the certificate controller, which it imports on demand."""
     from cloudless.coordinator.network.ingress.issuance.controller import CertificateController
 
     return [CertificateController(backend)]

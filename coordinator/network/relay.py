@@ -38,6 +38,8 @@ class RelayPort:
     nodes; `bytes_per_s` limits the relayed traffic."""
 
     def __init__(self, listener: UdpSocket, nodes: Callable[[], Mapping[str, Node]], *, bytes_per_s: int) -> None:
+        """Creates the relay with a random secret, and starts reading the socket on the event loop."""
+
         def is_key(node_id: str, key: bytes) -> bool:
             """Returns whether the key is the enrolled public key of the node."""
             node = nodes().get(node_id)
@@ -75,6 +77,7 @@ class RelayPort:
         self._socket.close()
 
     def _listen(self) -> None:
+        """Starts or resumes reading the UDP socket on the event loop."""
         self._resuming = None
         asyncio.get_running_loop().add_reader(self._socket.fileno(), self._read)
 

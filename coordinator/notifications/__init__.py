@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 
 def _loops(backend: Backend) -> list[Loop]:
+    """Creates the loops for alerts, heartbeats and the messages of workflows."""
     from cloudless.coordinator.network.ingress.links import console_url
     from cloudless.coordinator.notifications.alerts.controller import AlertLoop
     from cloudless.coordinator.notifications.alerts.facts import Observer

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
 
 
 def _loops(backend: Backend) -> list[Loop]:
+    """Returns this package's only background loop, the recorder of last use."""
     from cloudless.coordinator.people.accounts.last_use import UseRecorder
 
     return [UseRecorder(backend)]

@@ -122,6 +122,7 @@ class Applier:
         return [self._fetched.popleft()] if self._fetched and self._fetched[0].index == first else []
 
     def _fail(self, entry: LogEntry, error: Exception) -> None:
+        """Reports the failure to `on_bug`, wrapped as Internal unless it is a CloudlessError."""
         if isinstance(error, CloudlessError):  # a deliberate, fatal error: pass it on unchanged
             self.on_bug(error)
             return

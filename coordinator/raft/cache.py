@@ -44,6 +44,7 @@ class RecentEntries:
         return self._bytes > self._bytes_max
 
     def extend(self, entries: Iterable[LogEntry]) -> None:
+        """Appends the entries, which must follow the last cached one, without evicting any."""
         for entry in entries:
             assert entry.index == self._origin + len(self._entries), (entry.index, self.last_index)
             self._entries.append(entry)
@@ -67,6 +68,7 @@ class RecentEntries:
         self._origin = last_index + 1
 
     def get(self, index: int) -> LogEntry | None:
+        """Returns the cached entry at this index, or None if it is evicted or not yet there."""
         place = index - self._origin
         return self._entries[place] if self._dropped <= place < len(self._entries) else None
 

@@ -191,6 +191,7 @@ class Driver:
         }
 
     def start(self) -> None:
+        """Offers the stored snapshot for sending, starts the transport and connections, and wakes the loop."""
         start = self._storage.start
         if start is not None:
             configuration = start.configuration or encode_configuration(self.state.configuration_at(start.index))
@@ -227,12 +228,14 @@ class Driver:
         self._parts.on_failure(error)
 
     def refuse_all(self, error: CloudlessError) -> None:
+        """Fails all pending forwards, proposals, reads and membership changes with the error."""
         self.forwarder.refuse_all(error.message)
         self.proposals.refuse_all(error)
         self.reads.refuse_all(error)
         self.changes.fail(error)
 
     def spawn(self, work: Coroutine[object, object, None]) -> None:
+        """Runs the coroutine as a tracked task, whose exception fails the driver."""
         task = self._loop.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._ended)
@@ -243,6 +246,7 @@ class Driver:
             self._on_bug(error)
 
     def _on_bug(self, error: BaseException) -> None:
+        """Fails the driver with the error, which is logged and wrapped unless it is a CloudlessError."""
         if isinstance(error, CloudlessError):
             self.fail(error)
             return
@@ -256,6 +260,7 @@ class Driver:
             self._loop.call_soon(self._turn)
 
     def propose(self, proposal: Proposal) -> None:
+        """Queues the proposal for the next batch, without waiting for its result."""
         self.proposals.add(proposal)
         self.batcher.begin()
 
@@ -279,6 +284,7 @@ class Driver:
         self.wake()
 
     def _on_message(self, sender: str, message: AnyMessage) -> None:
+        """Handles forwards and membership messages directly, and queues all others for the core."""
         if self._stopped:
             return
         kind = type(message)
@@ -305,12 +311,14 @@ class Driver:
         self.wake()
 
     def _on_request(self, sender: str, request: ChangeRequest) -> None:
+        """Handles a member's introduction, or passes on its request for a membership change."""
         if request.kind == INTRODUCTION:
             self.connections.introduced(sender, request.address, self.state)
         else:
             self.changes.received(sender, request)
 
     def _on_lost(self, member: str) -> None:
+        """Tells all components and the core that the connection to the member was lost."""
         if self._stopped:
             return
         self.round_trips.lost(member)
@@ -377,6 +385,7 @@ class Driver:
             carry_out[type(effect)](effect)
 
     def _tick_when_due(self) -> None:
+        """Steps a Tick if one is due, after one short delay if this process has stalled."""
         late_ms = self._parts.clock.monotonic_ms() - self.state.due_ms
         if late_ms < 0:
             return
@@ -389,6 +398,7 @@ class Driver:
         self._step(events.Tick())
 
     def _persist(self, effect: effects.Persist) -> None:
+        """Applies the truncation and new entries to the cache, and queues them for the disk writer."""
         if effect.truncate_from:
             self.cache.truncate_from(effect.truncate_from)
         entries: Any = effect.entries
@@ -415,6 +425,7 @@ class Driver:
         self.reads.answered(effect.id, effect.index, applied_index=self.applier.index)
 
     def _role_changed(self, effect: effects.RoleChanged) -> None:
+        """Informs the proposals, forwards, reads and membership changes of the new role or leader."""
         state = self.state
         self._check_leading()
         leads = state.role is Role.LEADER
@@ -464,6 +475,7 @@ class Driver:
         self._loop.call_later(GOODBYE_S, self._removed if leaves else self._reconnect)
 
     def _reconnect(self) -> None:
+        """Updates the connections to match the current members, and clears the peers' lag metrics."""
         if not self._stopped:
             self.connections.update(self.state)
             metrics.PEER_LAG.clear()  # drops the series of removed members; current members are set again

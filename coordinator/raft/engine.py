@@ -112,6 +112,7 @@ class RaftEngine:
         self._saving = asyncio.Lock()
 
     def propose(self, data: bytes, *, term: int | None = None) -> Awaitable[Committed]:
+        """Queues the entry and returns a future of its result; with a term, only while leading in it."""
         self._check_usable()
         driver = self._driver
         state = driver.state
@@ -126,6 +127,7 @@ class RaftEngine:
         return future
 
     async def read_index(self) -> int:
+        """Waits for a linearizable read's index to be confirmed and applied here, and returns it."""
         self._check_usable()
         future = self._driver.reads.add()
         self._driver.wake()
@@ -197,6 +199,7 @@ class RaftEngine:
         )
 
     async def save_snapshot(self, snapshot: StoredSnapshot) -> tuple[int, int]:
+        """Stores the snapshot, compacts the log, and returns its size and the number of removed segments."""
         async with self._saving:
             self._check_usable()
             driver, storage = self._driver, self._storage
@@ -231,6 +234,7 @@ class RaftEngine:
             return ()
 
     def _compact(self, to_index: int) -> int:
+        """Compacts the log up to the index under a lock, and returns the number of removed segments."""
         with self._driver.compacting:
             return self._storage.wal.compact(to_index)
 
@@ -280,6 +284,7 @@ class RaftEngine:
         await self._driver.changes.change(CHECK_REMOVAL, member)
 
     async def transfer(self, member: str = "") -> str:
+        """Transfers leadership to the member, or to any if none is named, and returns the new leader."""
         self._check_usable()
         return await self._driver.changes.change("transfer", member)
 
@@ -314,6 +319,7 @@ class RaftEngine:
             self._closed.set()
 
     async def _hand_over(self) -> None:
+        """Tries for a limited time to transfer leadership, if this member leads and has other voters."""
         driver = self._driver
         state = driver.state
         if state.role is not Role.LEADER or state.voters == (state.id,):
@@ -334,6 +340,7 @@ class RaftEngine:
             await asyncio.sleep(0.005)
 
     def _check_usable(self) -> None:
+        """Raises the driver's failure, or Unavailable if the engine is closing."""
         if self._driver.failure is not None:
             raise copy_of(self._driver.failure)
         if self._closing:

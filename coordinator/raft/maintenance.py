@@ -126,6 +126,7 @@ class MaintenanceTasks:
         return True
 
     async def _hand_over(self) -> None:
+        """Requests a transfer of leadership, and then clears `handing_over` and wakes the driver."""
         try:
             await self._ask("transfer", "")
         finally:

@@ -195,6 +195,7 @@ class MembershipChanges:
         self._role_changed.set()
 
     def answered(self, number: int, reason: str) -> None:
+        """Resolves the pending request of this number with the reason, if it still waits."""
         future = self._asked.get(number)
         if future is not None and not future.done():
             future.set_result(reason)
@@ -206,6 +207,7 @@ class MembershipChanges:
         task.add_done_callback(self._under_way.discard)
 
     async def _answer(self, sender: str, request: ChangeRequest) -> None:
+        """Performs a forwarded change if this member leads, and sends the outcome to the sender."""
         if not self._leads():
             reason, leader = "NotLeader", self._leader()
         elif request.kind not in ("add", "promote", "remove", "transfer", "succeed", ADD_SUCCESSOR, CHECK_REMOVAL):

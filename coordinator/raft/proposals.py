@@ -151,6 +151,7 @@ class Proposals:
             raise queue_full(self._held_entries)
 
     def add(self, proposal: Proposal) -> None:
+        """Queues the proposal and counts its bytes, without checking the limits."""
         self._waiting.append(proposal)
         self._held_entries += 1
         self._held_bytes += len(proposal.data)
@@ -252,6 +253,7 @@ class Proposals:
             self.refuse(proposal, outcome_unknown("it was committed, but this coordinator no longer has the answer"))
 
     def refuse(self, proposal: Proposal, error: CloudlessError) -> None:
+        """Releases the proposal, and gives the error to its caller or to its forwarded batch."""
         self._release(proposal)
         error = copy_of(error)
         if proposal.future is not None:
@@ -336,6 +338,7 @@ class Proposals:
         self.refuse(proposal, Unavailable("this coordinator is not the leader", reason=reason))
 
     def _drop_waiting(self, which: Callable[[Proposal], bool]) -> list[Proposal]:
+        """Removes the waiting proposals that match, and returns them without answering them."""
         dropped = [proposal for proposal in self._waiting if which(proposal)]
         if dropped:
             self._waiting = deque(proposal for proposal in self._waiting if not which(proposal))

@@ -85,6 +85,7 @@ class ReadBatcher:
             self._confirmed.append((index, group))
 
     def applied(self, applied_index: int) -> None:
+        """Resolves the confirmed reads whose index has now been applied."""
         if self._confirmed:
             for index, group in self._confirmed:
                 if index <= applied_index:

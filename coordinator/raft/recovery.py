@@ -62,6 +62,7 @@ def recover(parts: EngineDependencies, storage: Storage, internal: Sequence[LogE
 
 
 def removed(member: str) -> FailedPrecondition:
+    """Returns the error for a coordinator that was removed from the cluster."""
     return FailedPrecondition(
         f"coordinator {member} was removed from the cluster",
         reason="MemberRemoved",

@@ -129,6 +129,7 @@ class Replication:
     def _send(
         self, to: str, message: AppendEntries, previous: int, previous_term: int, entries: tuple[LogEntry, ...]
     ) -> bool:
+        """Sends the message with these entries, or reports the peer as unreachable and returns False."""
         filled = AppendEntries(message.term, previous, previous_term, message.commit_index, message.round, entries)
         if self.transport.send(to, filled):
             return True

@@ -31,6 +31,7 @@ class LeadershipNotifier:
         listener(self.leading)
 
     def set(self, leading: bool) -> None:
+        """Records whether this member leads, and calls the listeners if that has changed."""
         if leading != self.leading:
             self.leading = leading
             for listener in tuple(self._listeners):

@@ -80,6 +80,7 @@ class SnapshotSender:
                 del self._known[index]
 
     def send(self, effect: SendSnapshot) -> None:
+        """Starts sending one chunk of the snapshot, or first the copying of the tables that go with it."""
         if effect.to == self._copying:
             return  # a newer snapshot needs a newer copy, so a busy leader would never finish copying
         found = self._known.get(effect.index) if effect.index else self.newest
@@ -112,6 +113,7 @@ class SnapshotSender:
         self._discard_copies()
 
     async def _send(self, effect: SendSnapshot, found: LatestSnapshot, term: int, size: int) -> None:
+        """Reads and sends one chunk if the term still holds, and reports a failure as an unreachable peer."""
         outgoing = bundle.OutgoingBundle(self.storage.snapshots, found.index, self._copies.get(found.index))
         try:
             total = outgoing.total_bytes()
@@ -145,10 +147,12 @@ class SnapshotSender:
         self._discard_copies()
 
     def stop(self) -> None:
+        """Marks the sender as stopped, and deletes all of its copies of the tables."""
         self._stopped = True
         self._discard_copies()
 
     def _discard_copies(self) -> None:
+        """Deletes the table copies that no receiver holds, or all of them once stopped."""
         held = set() if self._stopped else {index for index, _ in self._held.values()}
         for index in sorted(self._copies.keys() - held):
             assert self.tables is not None
@@ -210,6 +214,7 @@ class SnapshotReceiver:
         await self._discard()
 
     async def _work(self) -> None:
+        """Stores the queued chunks in order and reports each offset; a failure restarts the transfer."""
         try:
             while self._sizers and not self._stopped:
                 effect = self._sizers.popleft()
@@ -271,6 +276,7 @@ class SnapshotReceiver:
         return None
 
     async def _begin(self, chunk: SnapshotChunk) -> None:
+        """Opens the files for a new incoming snapshot, and for its tables if the first chunk has them."""
         size, tables = chunk.total, self.tables
         if tables is not None and chunk.data.startswith(bundle.MAGIC):
             part = self._table_part = await self.run_blocking(lambda: bundle.TablePart(chunk.data, chunk.total, tables))
@@ -278,6 +284,7 @@ class SnapshotReceiver:
         self._incoming = await self.run_blocking(lambda: self.storage.incoming(chunk.index, size))
 
     async def _discard(self) -> None:
+        """Deletes the partly received snapshot and tables."""
         if self._table_part is not None:
             part, self._table_part = self._table_part, None
             await self.run_blocking(part.copy.discard)

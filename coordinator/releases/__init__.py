@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
 
 def _loops(backend: Backend) -> list[Loop]:
+    """Creates the loops that replicate releases, upgrade this machine, and lead the fabric's upgrade."""
     from cloudless.coordinator.releases.stored.replication import Replication
     from cloudless.coordinator.releases.upgrades.api import observer_of
     from cloudless.coordinator.releases.upgrades.controller import UpgradeLoop

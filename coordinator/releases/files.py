@@ -153,6 +153,7 @@ def _finish(opened: BinaryIO, part: Path, path: Path, file: ReleaseFile) -> None
 
 
 def _is_intact(path: Path, file: ReleaseFile) -> bool:
+    """Returns whether the file's SHA-256 matches, and raises if it cannot be opened."""
     with path.open("rb") as opened:
         return hashlib.file_digest(opened, "sha256").hexdigest() == file.sha256
 

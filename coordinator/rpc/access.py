@@ -63,16 +63,19 @@ def namespace_or_default(namespace: str) -> str:
 
 
 def in_namespace(request: Any) -> Iterable[str]:
+    """Returns the request's namespace, or the default one, as the only one to authorize."""
     return (request.namespace or DEFAULT_NAMESPACE,)
 
 
 def in_metadata(request: Any) -> Iterable[str]:
+    """Returns the namespace in the request's metadata, or the default, as the only one to authorize."""
     return (request.metadata.namespace or DEFAULT_NAMESPACE,)
 
 
 def in_workloads(
     request: control_pb2.ApplyWorkloadsRequest | control_pb2.PlanWorkloadsRequest | policy_pb2.TestPoliciesRequest,
 ) -> Iterable[str]:
+    """Returns the set of the namespaces of the request's workloads, with the default for unset ones."""
     return {workload.metadata.namespace or DEFAULT_NAMESPACE for workload in request.workloads}
 
 
@@ -139,6 +142,7 @@ def operate(namespaces: Namespaces) -> Rule:
 
 
 def operate_visible(namespaces: Namespaces) -> Rule:
+    """Returns a rule for users with the operator role, with the scope of the namespaces visible to them."""
     return Rule(_USERS, Role.OPERATOR, Scope.VISIBLE, namespaces)
 
 

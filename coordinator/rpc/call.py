@@ -39,6 +39,7 @@ class Principal:
     made_with: tuple[CredentialUse, ...] = ()  # the lineage of an API token
 
     def __post_init__(self) -> None:
+        """Sets the actor to `KIND/NAME` unless one was given."""
         if not self.actor:
             object.__setattr__(self, "actor", f"{self.kind}/{self.name}")
 

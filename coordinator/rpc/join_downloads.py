@@ -99,6 +99,7 @@ class JoinDownloads:
         return asyncio.StreamReaderProtocol(asyncio.StreamReader(_HEAD_BYTES_MAX), self._accept)
 
     async def stop(self) -> None:
+        """Cancels the downloads in progress, and waits for them to end."""
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -109,6 +110,7 @@ class JoinDownloads:
         task.add_done_callback(self._tasks.discard)
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Reads one HTTP request, answers it or sends the error as text, and closes the connection."""
         try:
             with suppress(OSError, EOFError, asyncio.LimitOverrunError):  # the client notices a short response
                 head = await asyncio.wait_for(reader.readuntil(b"\r\n\r\n"), _HEAD_TIMEOUT_S)
@@ -202,6 +204,7 @@ def _scripts(files: Mapping[str, tuple[catalog.Release, str]]) -> dict[str, byte
 
 
 def _head(status: HTTPStatus, size_bytes: int) -> bytes:
+    """Returns an HTTP response's status line and headers, with Retry-After for 429 and 503."""
     retry = "Retry-After: 10\r\n" if status in (HTTPStatus.TOO_MANY_REQUESTS, HTTPStatus.SERVICE_UNAVAILABLE) else ""
     fields = f"Content-Type: text/plain\r\nContent-Length: {size_bytes}\r\nCache-Control: no-store\r\n{retry}"
     return f"HTTP/1.1 {status.value} {status.phrase}\r\n{fields}Connection: close\r\n\r\n".encode()

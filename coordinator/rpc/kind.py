@@ -122,6 +122,7 @@ class KindHandlers(BaseHandlers, Generic[R, S]):
         return await self._response("Get", state, self.find(state, request))
 
     async def list_page(self, request: ListRequest, context: object) -> Message:
+        """Returns one page of the records that match the request and that the caller may see."""
         snapshot, query = self._backend.store.snapshot, self._query(request)
         page = await self.compute(
             current().caller.share,
@@ -198,6 +199,7 @@ class KindHandlers(BaseHandlers, Generic[R, S]):
         return record
 
     async def put_response(self, metadata: Metadata, spec: Any, result: ApplyResult, state: State) -> Any:
+        """Returns the Put response with the stored record, or one rebuilt if it has been deleted since."""
         record = state.table(self.table.record).get((metadata.namespace, metadata.name))
         if record is None:  # another call has deleted it already
             record_type: Callable[..., R] = self.table.record

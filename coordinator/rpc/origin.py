@@ -11,6 +11,7 @@ from cloudless.core.model import CredentialUse
 
 
 def credential_id(caller: Principal) -> str:
+    """Returns the id of the caller's token, or else the id derived from its certificate's key."""
     return caller.token_id or certificate_id(caller.public_key_sha256)
 
 

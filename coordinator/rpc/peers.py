@@ -75,6 +75,7 @@ class _Connection:
         await self._channel.close()
 
     async def _close_when_done(self) -> None:
+        """Closes the channel if the connection is retired and has no open streams, without waiting."""
         if self._retired and self._streams <= 0:
             await self._channel.close()
 
@@ -109,6 +110,7 @@ class GrpcPeers:
     async def use_artifact(
         self, coordinator_id: str, request: artifact_pb2.UseLocalArtifactRequest, *, timeout_s: float
     ) -> bytes:
+        """Calls UseLocalArtifact on the other coordinator, and returns the data of its response."""
         connection = self._connection(coordinator_id)
         connection.begin()
         try:
@@ -130,6 +132,7 @@ class GrpcPeers:
         return answer
 
     async def _stream(self, coordinator_id: str, start: Callable[[_Connection], Any]) -> AsyncGenerator[Any, None]:
+        """Yields the responses of a streaming call to a peer, translates its errors, and cancels it after."""
         connection = self._connection(coordinator_id)
         connection.begin()
         call = start(connection)
@@ -165,6 +168,7 @@ class GrpcPeers:
             await connection.end()
 
     def relay(self, coordinator_id: str) -> RelayStream:
+        """Opens a RelayChannel stream to the peer, passing on the current call's actor and request id."""
         connection = self._connection(coordinator_id)
         connection.begin()
         call = current_or_none()
@@ -236,6 +240,7 @@ class _Relay:
             raise Unavailable("the stream has ended", reason="StreamClosed") from None
 
     async def receive(self) -> member_pb2.RelayChannelResponse | None:
+        """Returns the next message, or None at the stream's clean end; a failed stream raises."""
         try:
             message = await self._call.read()
         except grpc.aio.AioRpcError as error:
@@ -248,6 +253,7 @@ class _Relay:
         return None
 
     async def close(self) -> None:
+        """Cancels the call and releases its use of the connection, once."""
         if not self._closed:
             self._closed = True
             self._call.cancel()

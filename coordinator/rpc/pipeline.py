@@ -79,6 +79,7 @@ class Pipeline(grpc.GenericRpcHandler):  # type: ignore[misc]
         return wrapped
 
     def _wrap(self, name: str, handler: Any) -> object:
+        """Returns a gRPC handler that runs the given one inside the chain of interceptors."""
         request_streaming, response_streaming = handler.request_streaming, handler.response_streaming
         early = self._early and not request_streaming and not response_streaming
         method = Signature(name, request_streaming, response_streaming)

@@ -57,6 +57,7 @@ class PullsAhead:
                 pull.expiry.cancel()
 
     async def close(self) -> None:
+        """Releases all pulls, and cancels their tasks."""
         for key in list(self._pulls):
             self.release(key)
         await cancel_all(self._tasks)

@@ -82,6 +82,7 @@ class RpcServer:
     """Binds both listeners, then serves. `api_address` and `enroll_address` have the ports actually bound."""
 
     def __init__(self, backend: Backend, certificate: ServerCertificate) -> None:
+        """Builds the interceptor pipelines and servers of the API and enrollment, without binding them."""
         self._backend = backend
         self._certificate = certificate
         self._health: Any = registry.HEALTH.create(backend)
@@ -186,6 +187,7 @@ class RpcServer:
         await self._downloads.stop()
 
     async def _serve_http(self, address: str) -> None:
+        """Starts the HTTP gateway with the console at the address, and records where it listens."""
         # Imported here, so that a coordinator without this listener spends neither time nor memory on it.
         from cloudless.console.server import Console
         from cloudless.coordinator.rpc.gateway.console import CoordinatorHost
@@ -198,6 +200,7 @@ class RpcServer:
         self.http_address = self._backend.directory.own_http = self._gateway.address
 
     def _bind(self, server: Http2Server | ProxiedServer | GrpcioServer, address: str, setting: str) -> str:
+        """Binds the server and returns its address with the actual port; a failure names the setting."""
         host, port = addresses.split(address, setting)
         try:
             if not isinstance(server, GrpcioServer):
@@ -214,6 +217,7 @@ class RpcServer:
         self._api_services.add_generic_rpc_handlers(entry.bind(self._handlers(entry)) for entry in registry.SERVICERS)
 
     def _handlers(self, servicer: Servicer) -> object:
+        """Creates the servicer's handlers, reusing the health ones and giving tunnels their console."""
         handlers = self._health if servicer is registry.HEALTH else servicer.create(self._backend)
         if isinstance(handlers, published_console.Tunnels):
             handlers.create_server = self._published_console

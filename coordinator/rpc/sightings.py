@@ -35,6 +35,7 @@ class Sightings:
         return known
 
     def saw_token(self, token_id: str, now_ms: int) -> None:
+        """Notes when the token was last used, and forgets the first one noted if there are too many."""
         self.tokens[token_id] = now_ms
         if len(self.tokens) > SIGHTINGS_MAX:
             del self.tokens[next(iter(self.tokens))]

@@ -114,6 +114,7 @@ class Stage:
 
 @cache
 def _methods() -> Mapping[str, tuple[Servicer, Method]]:
+    """Loads all subsystems' APIs, and returns each method with its servicer by the method's name."""
     servicers = (servicer for module in subsystems.load("api") for servicer in module.SERVICERS)
     return {method.name: (servicer, method) for servicer in servicers for method in servicer.methods}
 

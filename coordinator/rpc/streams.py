@@ -36,6 +36,7 @@ class GrpcMessageStream(Generic[Out, In]):
         self._ended = False
 
     async def send(self, message: Out) -> None:
+        """Writes the message to the call, and raises Unavailable if the stream is closed or broken."""
         if self._closed:
             raise Unavailable("the stream is closed", reason="StreamClosed")
         try:
@@ -45,6 +46,7 @@ class GrpcMessageStream(Generic[Out, In]):
         _SENT.inc()
 
     async def receive(self) -> In | None:
+        """Returns the peeked or next message, or None at the end; a broken stream raises Unavailable."""
         if self._peeked:
             return self._peeked.pop()
         if self._ended:

@@ -56,6 +56,7 @@ class ProxiedServer:
         return self._sockets.bind(host, port)
 
     async def start(self) -> None:
+        """Starts grpcio's server on a private Unix socket, and the TLS listeners that forward to it."""
         self._directory = tempfile.TemporaryDirectory(prefix="cloudless-")  # mode 0700
         directory = Path(self._directory.name)
         self._server.bind(f"unix:{directory / 'api'}", None)
@@ -66,6 +67,7 @@ class ProxiedServer:
         self._listeners = [Listener(bound, self._tls, connect) for bound in self._sockets.take()]
 
     async def stop(self, grace_s: float | None) -> None:
+        """Closes the listeners, stops the server after the grace period, and aborts the remaining clients."""
         self._sockets.close()
         while self._listeners:
             self._listeners.pop().close()
@@ -127,6 +129,7 @@ class _End(asyncio.Protocol):
             self.other.transport.resume_reading()
 
     def connection_lost(self, exc: Exception | None) -> None:
+        """Closes the transport of the proxied connection's other end."""
         if self.other is not None:
             self.other.transport.close()
             self.other = None
@@ -189,6 +192,7 @@ class _Client(_End):
             super().data_received(data)
 
     def connection_lost(self, exc: Exception | None) -> None:
+        """Cancels the upstream connect, unregisters the client, marks it closed, and closes the other end."""
         self._connecting.cancel()
         del self._clients[f"unix:{self._name}"]
         self.closed.set_result(None)

@@ -73,11 +73,13 @@ def user_violations(user: User, *, ttl_ms: int) -> Iterator[Violation]:
 
 
 def node_violations(update: UpdateNode) -> Iterator[Violation]:
+    """Yields the violations of the labels and taints that the update sets."""
     yield from validate_labels(update.set_labels, "set_labels")
     for number, taint in enumerate(update.set_taints):
         yield from taint_violations(taint, f"set_taints[{number}]")
 
 
 def ttl_violations(ttl_ms: int, what: str) -> Iterator[Violation]:
+    """Yields a violation if a lifetime is given and is not between 1 s and 366 days."""
     if ttl_ms and not TTL_MS_MIN <= ttl_ms <= TTL_MS_MAX:
         yield Violation("ttl", f"the lifetime of {what} is out of range", "use 1s to 366 days")

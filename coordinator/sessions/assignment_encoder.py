@@ -60,6 +60,7 @@ class _Patch:
         self._pieces[-1][2].extend(data)
 
     def pieces(self) -> list[session_pb2.AssignmentsPiece]:
+        """Returns the patch's pieces as messages, without those that neither keep nor insert bytes."""
         return [
             session_pb2.AssignmentsPiece(skip=skip, keep=keep, insert=bytes(inserted))
             for skip, keep, inserted in self._pieces

@@ -84,6 +84,7 @@ class NodeChannel(Channel):
         await self._stream.send(frame)
 
     async def receive(self) -> session_pb2.ChannelRequest | None:
+        """Returns the node's next frame; after the last one, raises the channel's failure or returns None."""
         if self._frames.empty():
             if self._ended.is_set():
                 self._raise_failure()
@@ -147,6 +148,7 @@ class NodeChannel(Channel):
             self._ended.set()
 
     def _raise_failure(self) -> None:
+        """Raises a copy of the channel's failure, and does nothing if it has none."""
         if self._failure is not None:
             raise self._failure.copy()  # a copy, because a raised error would form a reference cycle: see `run`
 
@@ -195,11 +197,13 @@ class RemoteChannel(Channel):
         return self
 
     async def send(self, frame: session_pb2.ChannelResponse) -> None:
+        """Sends a frame through the relaying coordinator, or raises if the channel is closed."""
         if self._closed.is_set():
             raise _closed(self.node_id)
         await self._stream.send(member_pb2.RelayChannelRequest(frame=frame))
 
     async def receive(self) -> session_pb2.ChannelRequest | None:
+        """Returns the next relayed frame, or None at the end; raises if the relay stops before `end`."""
         if self._closed.is_set():
             return None
         message = asyncio.ensure_future(self._stream.receive())
@@ -252,6 +256,7 @@ async def relay(channel: Channel, stream: RelayServerStream) -> None:
 
 
 async def _receive_or_none(stream: RelayServerStream) -> member_pb2.RelayChannelRequest | None:
+    """Returns the stream's next message, or None if the stream has ended or is unavailable."""
     try:
         return await stream.receive()
     except Unavailable:

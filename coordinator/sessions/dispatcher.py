@@ -142,6 +142,7 @@ class Dispatcher:
             self._to_all([session.network_changed for session in self.sessions.values() if session.needs_network()])
 
     def _coordinators_changed(self) -> None:
+        """Calls the hook for changed coordinators, and queues a notification for every session."""
         self.on_coordinators_changed()
         self._to_all([session.coordinators_changed for session in self.sessions.values()])
 
@@ -218,5 +219,6 @@ def _affects_no_session(changes: Sequence[Change], state: State) -> bool:
 
 
 def _reads_labels(state: State, workload: Change) -> bool:
+    """Returns whether the spec of any of the workload's replicas reads labels."""
     replicas = (state.replicas[key] for key in state.replicas_by_workload[workload.namespace, workload.key])
     return any(reads_labels(spec) for replica in replicas if (spec := state.spec_of(replica)) is not None)

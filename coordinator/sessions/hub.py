@@ -428,6 +428,7 @@ class SessionHub:
         self._end_replaced(older, session.instance_id, replaced(node_id))
 
     def _end_replaced(self, older: AgentSession, other_instance: str, error: CloudlessError) -> None:
+        """Logs that the older session was replaced, and ends it with the error."""
         log.warning(
             "session.replaced",
             node=older.node_id,

@@ -240,6 +240,7 @@ class _ExpiringNodeSets:
         return {node for node, until_ms in self._nodes.get(key, {}).items() if now_ms < until_ms}
 
     def add(self, key: str, node: str, *, until_ms: int) -> None:
+        """Adds the node until a time; at a limit, first drops the oldest key or all of the key's nodes."""
         if key not in self._nodes and len(self._nodes) >= _REMEMBERED_MAX:
             self._nodes.popitem(last=False)
         nodes = self._nodes.setdefault(key, {})

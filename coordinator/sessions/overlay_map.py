@@ -55,6 +55,7 @@ class NetworkMaps:
 
     @property
     def digest(self) -> bytes:
+        """Returns a truncated SHA-256 of the replicas' network and the sum of the peers' hashes."""
         named = hashlib.sha256(self.replicas.encode() + self._sum.to_bytes(_DIGEST_BYTES, "big"))
         return named.digest()[:_DIGEST_BYTES]
 
@@ -176,6 +177,7 @@ class MapView:
 
 
 def _peer(node: Node | None) -> NetworkPeer | None:
+    """Returns the node's entry in the network map, or None if it is unknown or has no network."""
     if node is None or node.network is None:
         return None
     network = node.network

@@ -314,6 +314,7 @@ async def _with_timeouts(
 
 
 async def _cancel(task: asyncio.Task[None]) -> None:
+    """Cancels the task and waits for it to end, without raising its error."""
     task.cancel()
     await asyncio.wait([task])
 

@@ -330,6 +330,7 @@ class AgentSession:
             self.late_ms = self.clock_skew_ms - skew_ms
 
     def _on_heartbeat(self, heartbeat: session_pb2.Heartbeat) -> None:
+        """Takes a heartbeat's interval and usage, queues its acknowledgement, and informs the recorder."""
         HEARTBEATS.inc()
         self.interval_ms = max(self._config.heartbeat_interval_ms, min(heartbeat.next_ms, self._asked_ms_max))
         if heartbeat.HasField("usage"):
@@ -341,6 +342,7 @@ class AgentSession:
         self._recorder.take_heartbeat(self.usage)
 
     def _on_endpoints(self, endpoints: session_pb2.NodeEndpoints) -> None:
+        """Keeps the node's overlay endpoints, passes them to the recorder, and schedules a map update."""
         if self._endpoints is None and self._map_view is not None:
             self._map_view.offer(endpoints.known)
         self._endpoints = endpoints
@@ -453,6 +455,7 @@ class AgentSession:
         return *self._storage_role(self.node_id), is_archiving(self._store.snapshot.state)
 
     def _wanted_interval_ms(self) -> int:
+        """Returns the heartbeat interval to request, which is the configured one for a non-adaptive agent."""
         config = self._config
         if not self._adaptive:
             return config.heartbeat_interval_ms
@@ -479,6 +482,7 @@ class AgentSession:
         return self._asked_ms if self._asked_ms > self._config.heartbeat_interval_ms else 0
 
     async def _send_assignments(self) -> None:
+        """Sends the node's assignments if they changed, after any catalog update that they need."""
         self._assignments_due = False
         snapshot = self._store.snapshot
         node = snapshot.state.nodes.get(self.node_id)
@@ -522,6 +526,7 @@ class AgentSession:
         log.debug("session.assigned", node=self.node_id, revision=snapshot.index, replicas=len(assignments))
 
     async def _send_catalogue(self, view: CatalogueView) -> None:
+        """Sends the catalog changes that the node lacks, if there are any."""
         snapshot = self._store.snapshot
         for message in view.update(snapshot.state, snapshot.index):
             await self._send(catalogue=message)
@@ -542,6 +547,7 @@ class AgentSession:
             await self._send(coordinators=session_pb2.CoordinatorList(addresses=addresses))
 
     async def _send_network(self) -> None:
+        """Sends the node's network map update, if any, after the update of a partial catalog."""
         self._network_due = False
         if self._maps is None or self._endpoints is None or self._map_view is None:
             return

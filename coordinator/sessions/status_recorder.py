@@ -120,6 +120,7 @@ class StatusRecorder:
         self._due.set()
 
     def take_denial(self, denial: session_pb2.EgressDenial) -> None:
+        """Queues an egress denial for recording, unless it is dropped."""
         if self._denials.take(denial, self._store.snapshot.state):
             self._due.set()
 
@@ -147,14 +148,17 @@ class StatusRecorder:
         self._due.set()
 
     def take_volumes(self, report: session_pb2.VolumeReport) -> None:
+        """Keeps the node's volume report, and wakes the task that records it."""
         self._volumes.take(report)
         self._due.set()
 
     def take_generation(self, generation: int) -> None:
+        """Keeps the generation that the node reports, and wakes the task that records it."""
         self._generation.take(generation)
         self._due.set()
 
     def take_ports(self, report: service_pb2.NodePortReport) -> None:
+        """Replaces the pending report of node ports, and wakes the task that records it."""
         self._ports = port_reports.command_of(self._node_id, report)
         self._due.set()
 
@@ -324,10 +328,12 @@ class StatusRecorder:
         self._known_revision = 0
 
     async def _record_generation(self) -> None:
+        """Proposes the node's generation, if the local state is current and a change is due."""
         if self._is_current and (command := self._generation.due()) is not None:
             await self._store.propose(command, actor=f"node/{self._node_id}")
 
     async def _record_volumes(self) -> None:
+        """Proposes the node's volume reports, unless the local state is stale or the node is silent."""
         if self._is_current and not self._is_silent():  # a silent node may have newer reports elsewhere
             await self._volumes.record(self._store.snapshot.state, self._propose_report)
 
@@ -335,10 +341,12 @@ class StatusRecorder:
         return self._ports is not None and port_reports.needs_entry(self._store.snapshot.state, self._ports)
 
     async def _record_ports(self) -> None:
+        """Proposes the node's ports if they are due, unless the state is stale or the node is silent."""
         if self._is_current and not self._is_silent() and self._ports_are_due():
             await self._store.propose(self._ports, actor=f"node/{self._node_id}")
 
     async def _record_denials(self) -> None:
+        """Proposes the pending egress denial events one by one, until none is left."""
         while (event := self._denials.next()) is not None:
             await self._store.propose(event, actor=f"node/{self._node_id}")
             self._denials.recorded()

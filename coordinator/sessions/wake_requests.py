@@ -42,6 +42,7 @@ class WakeRequests:
         await cancel_all(self._tasks)
 
     async def _propose(self, node_id: str, command: ChangeSleep) -> None:
+        """Proposes the sleep change as the node, and only logs a failure."""
         try:
             await self._store.propose(command, actor=f"node/{node_id}")
         except CloudlessError as error:

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
 
 def _loops(backend: Backend) -> list[Loop]:
+    """Creates the loops for cleanup, expiry, repair, storage sessions, log intake and compaction."""
     from cloudless.coordinator.storage.holders.api import sessions_of
     from cloudless.coordinator.storage.logs.api import parts_of
     from cloudless.coordinator.storage.logs.compaction import Compaction

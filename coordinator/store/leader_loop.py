@@ -125,6 +125,7 @@ class LeaderLoop(ABC):
             self.__context.copy().run(self.__enter_role, leading)
 
     def __enter_role(self, leading: bool) -> None:
+        """Leaves the previous role, begins a term if leading, and starts repeating the step."""
         self.__leave_role()
         if leading:
             self.term = self.__store.term
@@ -134,6 +135,7 @@ class LeaderLoop(ABC):
         self.spawn(self.__repeat(self.term))
 
     def __leave_role(self) -> None:
+        """Cancels the term's tasks, or all of them once stopped, and ends the term if leading."""
         for task, ends_with_term in self.__tasks.items():
             if ends_with_term or self.__stopped:
                 task.cancel()
@@ -142,6 +144,7 @@ class LeaderLoop(ABC):
             self.end_term()
 
     def __task_done(self, task: asyncio.Task[None]) -> None:
+        """Forgets the task and passes its exception to `on_bug`, whose own failure is fatal."""
         del self.__tasks[task]
         if not task.cancelled() and isinstance(error := task.exception(), Exception):
             try:
@@ -150,6 +153,7 @@ class LeaderLoop(ABC):
                 self.__fatal.put_nowait(fatal)
 
     async def __repeat(self, term: int | None) -> None:
+        """Runs the step forever, whenever it is woken or its delay has passed."""
         now_s = asyncio.get_running_loop().time
         while True:
             await wait_for_event(self.__woken, None if self.__due_s is None else self.__due_s - now_s())
@@ -161,6 +165,7 @@ class LeaderLoop(ABC):
             self.__due_s = None if delay_s is None else now_s() + delay_s
 
     async def __step(self, term: int | None) -> float | None:
+        """Runs `lead` if this member still leads, or else `follow`, and returns the delay that it asks for."""
         if term is not None and self.__prepare is not None:
             await self.__prepare()
         self.__woken.clear()
@@ -175,6 +180,7 @@ class LeaderLoop(ABC):
         return delay_s
 
     def __failed(self, error: Exception, term: int | None) -> float:
+        """Passes the error to `on_error` or `on_bug`, and returns the seconds to wait before a retry."""
         if term is not None:
             STEPS.labels(self.name, "failed").inc()
         delay_s = self.on_error(error) if isinstance(error, CloudlessError) else self.on_bug(error)

@@ -101,6 +101,7 @@ class SnapshotWriter(Generic[S]):
         return self.task
 
     def _write_when_due(self) -> None:
+        """Starts writing a snapshot if one is due, none is in progress, and writing is not paused."""
         if self.task is not None or self._pauses or self._closed or self._engine is None:
             return
         snapshot = self.newest()
@@ -110,6 +111,7 @@ class SnapshotWriter(Generic[S]):
         self.task.add_done_callback(self._ended)
 
     async def _write(self, snapshot: Snapshot[S], engine: ConsensusEngine) -> None:
+        """Encodes and stores the snapshot after syncing the tables; a failure is logged and retried later."""
         began = self.seconds()
         try:
             body = await self.run_blocking(
@@ -138,6 +140,7 @@ class SnapshotWriter(Generic[S]):
         )
 
     def _ended(self, task: asyncio.Task[None]) -> None:
+        """Clears the finished task, logs any bug, and starts the next snapshot if it is due."""
         self.task = None
         if task.cancelled():
             return

@@ -219,6 +219,7 @@ class Store(Generic[S]):
         return self
 
     async def _open_engine(self, engine: OpenEngine, parts: EngineDependencies) -> ConsensusEngine:
+        """Opens the engine, and raises the tables' lag instead of a Corrupt error that it has caused."""
         try:
             return await engine(parts, self)
         except Corrupt as error:
@@ -409,6 +410,7 @@ class Store(Generic[S]):
         return self._snapshot.term
 
     def apply(self, entry: LogEntry) -> ApplyResult | None:
+        """Applies the next entry, notifies watchers, and returns its result, or None if it is internal."""
         index, before = entry.index, self._snapshot
         assert index == before.index + 1, f"entry {index} behind {before.index}"
         if is_internal(entry.data):
@@ -462,10 +464,12 @@ class Store(Generic[S]):
             raise behind
 
     def _decode(self, body: bytes) -> tuple[S, int, int]:
+        """Decodes a snapshot to its state, index and term, with garbage collection paused."""
         with gc_tuning.paused(freeze=True):
             return self._machine.decode(body)
 
     def _replace(self, snapshot: Snapshot[S]) -> None:
+        """Adopts the snapshot as the current state, resets the feed, and learns the time from its events."""
         self._snapshot = snapshot
         self._snapshot_writer.loaded(snapshot.index)
         self._feed.replace(snapshot.index)
@@ -486,6 +490,7 @@ class Store(Generic[S]):
         return self._failure
 
     def _on_failure(self, error: CloudlessError) -> None:
+        """Records the fatal error, signals it, and closes the watchers' feed."""
         self._failure = error
         self._failed.set()
         self._feed.close()

@@ -82,6 +82,7 @@ class Feed(Generic[S]):
         self.wake()
 
     def add(self, index: int, applied: Applied[S]) -> None:
+        """Advances the index, and buffers a batch and wakes the watchers if it has changes or events."""
         self._newest_index = index
         if not applied.changes and not applied.events:
             return
@@ -112,6 +113,7 @@ class Feed(Generic[S]):
         self._with_state_from = max(self._with_state_from, unread)
 
     def watch(self, from_index: int) -> Watch[S]:
+        """Returns a watch of the batches after the index, or raises Compacted if it is too old or ahead."""
         if from_index < self._known_from:
             raise Compacted(
                 f"changes are kept from index {self._known_from}; index {from_index} is too old",

@@ -43,6 +43,7 @@ class IncomingCopy:
     `discard` after that."""
 
     def __init__(self, file: TableFile, path: Path, *, size_bytes: int, crc32: int) -> None:
+        """Checks that the disk has space for the copy, and opens its file for appending."""
         self._file = file
         self._path = path
         self._expected = (size_bytes, crc32)

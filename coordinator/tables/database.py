@@ -70,6 +70,7 @@ class OsDatabase:
     """Keeps a database file in SQLite's WAL mode, so that readers and the writer never wait for each other."""
 
     def __init__(self, path: Path) -> None:
+        """Creates the file if needed, and opens it in WAL mode."""
         self._path = path
         self._idle: list[_Reader] = []
         _create(path)
@@ -83,6 +84,7 @@ class OsDatabase:
             raise
 
     def commit(self, *, durable: bool) -> None:
+        """Commits the transaction, and forces a sync of the journal if `durable`."""
         self.connection.execute("COMMIT")
         if not durable:
             return

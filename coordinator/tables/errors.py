@@ -27,6 +27,7 @@ def damaged(path: Path, cause: object) -> Corrupt:
 
 
 def behind(path: Path, *, index: int, needed: int) -> Corrupt:
+    """Returns the Corrupt error for a table file that ends before the needed log entry."""
     found = f"ends at log entry {index}" if index else "is missing or empty"
     return Corrupt(
         f"the table file {path} {found}, but it must reach entry {needed}, which the log no longer contains",

@@ -227,6 +227,7 @@ def _format(connection: sqlite3.Connection, path: Path) -> int:
 
 
 def _check_structure(connection: sqlite3.Connection, path: Path) -> None:
+    """Runs SQLite's quick check, and raises Corrupt if the file is damaged."""
     (verdict,) = connection.execute("PRAGMA quick_check(1)").fetchone()
     if verdict != "ok":
         raise errors.damaged(path, " ".join(verdict.split()))
@@ -234,6 +235,7 @@ def _check_structure(connection: sqlite3.Connection, path: Path) -> None:
 
 @contextmanager
 def _transaction(database: Database, *, durable: bool = False) -> Iterator[sqlite3.Connection]:
+    """Yields the connection in a transaction, which commits at the end or rolls back on an error."""
     connection = database.connection
     connection.execute("BEGIN")
     try:

@@ -51,6 +51,7 @@ class _Replaying(FabricMachine):
         self._batch: list[EntryRows] = []
 
     def decode(self, data: bytes) -> tuple[State, int, int]:
+        """Decodes a snapshot, and remembers the index of its state's last row change."""
         decoded = super().decode(data)
         self.snapshot_rows_index = decoded[0].rows_index
         return decoded
@@ -65,6 +66,7 @@ class _Replaying(FabricMachine):
         return applied
 
     def flush(self) -> None:
+        """Writes the batched rows to the table file, if there is one, and clears the batch."""
         if self._file is not None:
             self._file.write(self._batch)
         self._batch = []

@@ -31,6 +31,7 @@ class BadRow(Exception):
 
 
 def quoted(names: Iterable[str]) -> str:
+    """Returns the names in double quotes, joined by commas."""
     return ", ".join(f'"{name}"' for name in names)
 
 
@@ -129,6 +130,7 @@ def _derived(connection: sqlite3.Connection, table: DiskTable, run: Sequence[App
 
 
 def _insert(connection: sqlite3.Connection, table: DiskTable, rows: Sequence[Row]) -> None:
+    """Inserts or replaces the rows in batches, after checking their types."""
     types = tuple(table.columns.values())
     for row in rows:
         if tuple(map(type, row)) != types:
@@ -147,6 +149,7 @@ def _delete(connection: sqlite3.Connection, table: DiskTable, *comparisons: tupl
 
 
 def _execute(connection: sqlite3.Connection, table: DiskTable, statement: str, parameters: Sequence[object]) -> None:
+    """Executes the statement, and raises BadRow if a value cannot be stored."""
     try:
         connection.execute(statement, parameters)
     except (OverflowError, UnicodeEncodeError, sqlite3.DataError) as error:

@@ -172,10 +172,12 @@ class Tables:
         return self._failure.copy()
 
     def _notify(self) -> None:
+        """Wakes all that wait for progress, and replaces the event with a new one."""
         self._progress.set()
         self._progress = asyncio.Event()
 
     def _check_usable(self) -> None:
+        """Raises the tables' failure, or Unavailable if they are closed."""
         if self._failure is not None:
             raise self._failure.copy()
         if self._closed:
@@ -277,6 +279,7 @@ class Tables:
         target = self.temporary()
 
         def write_copy(reader: sqlite3.Connection, index: int) -> TableCopy:
+            """Copies the table file to the target and returns its description; a failure removes the target."""
             try:
                 self.file.copy(reader, target)
                 return TableCopy.of(self.file.filesystem, target, index=index)
@@ -309,6 +312,7 @@ class Tables:
             self._discard(copy.path)
 
     def _discard(self, path: Path) -> None:
+        """Removes the file, in a reader thread without waiting, or directly once closed."""
         if self._closed:  # the threads may be gone
             self.file.remove(path)
         else:
@@ -337,6 +341,7 @@ class Tables:
             log.info("tables.installed", index=index)
 
         async def install() -> None:
+            """Examines the copy and replaces the table file with it, and removes the copy in any case."""
             try:
                 index = await self.run_reader(lambda: self.file.examine(copy))
                 await self._exclusively(lambda: replace(index))

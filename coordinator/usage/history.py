@@ -57,6 +57,7 @@ class UsageHistory:
             await self.run(self._commit)
 
     async def close(self) -> None:
+        """Commits pending writes if possible, closes the database, and shuts down its thread."""
         with contextlib.suppress(Unavailable):
             await self.commit()
         await asyncio.get_running_loop().run_in_executor(self._thread, self._disconnect)
@@ -72,6 +73,7 @@ class UsageHistory:
         return min(self.bytes_max, self._frozen_bytes)
 
     def _commit(self, db: sqlite3.Connection) -> None:
+        """Commits, and gives free pages back if the file exceeds its size limit."""
         db.execute("COMMIT")
         if self.path.stat().st_size > self.bytes_max:
             db.executescript("PRAGMA incremental_vacuum")
@@ -97,6 +99,7 @@ class UsageHistory:
             ) from None
 
     def _connect(self) -> sqlite3.Connection:
+        """Opens or creates the database with its schema, and begins a transaction; refuses a newer format."""
         self.path.touch(0o600)
         db = self._db = sqlite3.connect(self.path, isolation_level=None, cached_statements=24)
         if (found := db.execute("PRAGMA user_version").fetchone()[0]) > FORMAT:

@@ -34,6 +34,7 @@ class Query:
 
 
 def read(db: sqlite3.Connection, query: Query) -> pb.UsageHistory:
+    """Returns the queried series, combined into at most the requested number of points."""
     stored_step, times = _tier(db, query)
     times = [minute for minute in times if query.start_minute - stored_step < minute < query.end_minute]
     chosen, omitted = _series(db, query, times[0], times[-1] + stored_step) if times else ([], 0)

@@ -42,6 +42,7 @@ Row = tuple[Series, Sequence[int | None]]  # the values of COLUMNS
 
 
 def has_sample(db: sqlite3.Connection, node_id: str, minute: int) -> bool:
+    """Returns whether the node's own series has a one-minute point at this minute."""
     found = db.execute(
         "SELECT 1 FROM points WHERE step = 1 AND minute = ? AND series = "
         "(SELECT id FROM series WHERE kind = ? AND namespace = '' AND name = ?)",
@@ -74,6 +75,7 @@ def merge(db: sqlite3.Connection, step: int, minute: int, rows: Iterable[Row]) -
 
 
 def rows_at(db: sqlite3.Connection, step: int, minute: int) -> list[Row]:
+    """Returns every series with its values at this minute, in the tier of this step."""
     found = db.execute(
         f"SELECT {', '.join((*Series._fields, *COLUMNS))} FROM points JOIN series ON id = series "
         "WHERE step = ? AND minute = ?",
@@ -105,6 +107,7 @@ def times(db: sqlite3.Connection, step: int) -> list[int]:
 
 
 def used_bytes(db: sqlite3.Connection) -> int:
+    """Returns the size of the database's pages that are not free."""
     pages, free, size = (db.execute(f"PRAGMA {n}").fetchone()[0] for n in ("page_count", "freelist_count", "page_size"))
     return int((pages - free) * size)
 

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
 
 def _loops(backend: Backend) -> list[Loop]:
+    """Returns the loops that reconcile snapshots and transfers, and watch passwords and keepers."""
     from cloudless.coordinator.volumes.snapshots.controller import volume_loop
     from cloudless.coordinator.volumes.snapshots.external.password_loop import PasswordWatch
     from cloudless.coordinator.volumes.snapshots.keeper_loop import KeeperWatch

@@ -100,11 +100,13 @@ def in_use(path: Path, holder: str) -> FailedPrecondition:
 
 class OsAppendFile:
     def __init__(self, path: Path, at: int | None) -> None:
+        """Opens or creates the file, positioned at offset `at`, or at its end for None."""
         # No O_APPEND, which would write after the reserved tail. The file offset tracks the next write.
         self.descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
         os.lseek(self.descriptor, at or 0, os.SEEK_END if at is None else os.SEEK_SET)
 
     def append(self, data: bytes) -> None:
+        """Writes all of the data at the current position, without syncing."""
         written = os.write(self.descriptor, data)
         if written != len(data):  # a full disk or a signal; the next call distinguishes them
             view = memoryview(data)
@@ -112,6 +114,7 @@ class OsAppendFile:
                 written += os.write(self.descriptor, view[written:])
 
     def truncate(self, size_bytes: int) -> None:
+        """Truncates the file, and moves the write position to its new end."""
         os.ftruncate(self.descriptor, size_bytes)
         os.lseek(self.descriptor, size_bytes, os.SEEK_SET)
 
@@ -159,6 +162,7 @@ class OsFilesystem:
             return file.read(-1 if length is None else length)
 
     def list_names(self, directory: Path) -> tuple[str, ...]:
+        """Returns the sorted names of the directory's regular files, or none if it is missing."""
         try:
             with os.scandir(directory) as found:
                 return tuple(sorted(item.name for item in found if item.is_file(follow_symlinks=False)))
@@ -179,6 +183,7 @@ class OsFilesystem:
         return figures.f_bavail * figures.f_frsize
 
     def lock(self, path: Path) -> DirectoryLock:
+        """Locks the file exclusively and writes this pid into it, or raises at once if it is held."""
         fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)

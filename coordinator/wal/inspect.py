@@ -143,6 +143,7 @@ class _RebuiltState(Generic[S]):
         self.index = 0
 
     def load(self, body: bytes) -> tuple[int, int]:
+        """Replaces the state with a snapshot's, and returns its index and term."""
         self.state, self.index, term = self._machine.decode(body)
         return self.index, term
 
@@ -216,6 +217,7 @@ class Inspector(Generic[S]):
         )
 
     def _snapshot_reports(self) -> tuple[SnapshotReport, ...]:
+        """Decodes every snapshot, and returns a report with its state hash or its damage."""
         found = []
         for index in self._snapshots.indexes():
             try:
@@ -233,6 +235,7 @@ class Inspector(Generic[S]):
         return tuple(self._segment(number, newest=number == numbers[-1]) for number in numbers)
 
     def _segment(self, number: int, *, newest: bool) -> SegmentReport:
+        """Reads one segment, and returns a report of its entries and torn tail, or of its damage."""
         path = self._wal_directory / file_name(number)
         try:
             segment = read_segment(self._filesystem, path, newest=newest)

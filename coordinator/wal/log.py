@@ -263,6 +263,7 @@ class Log:
         LAST_LOG_INDEX.value = self._index.last_index
 
     def _append_group(self, entries: Sequence[LogEntry], hard_state: HardState | None) -> None:
+        """Checks, writes and indexes the entries and hard state in one write, rolling a full segment first."""
         terms = [entry.term for entry in entries]
         sizes = [len(entry.data) for entry in entries]
         self._check_continues(entries, terms, sizes)
@@ -539,5 +540,6 @@ class Log:
         return self._failure
 
     def _check_usable(self) -> None:
+        """Raises the log's earlier failure, if it has had one."""
         if self._failure is not None:
             raise self._failure

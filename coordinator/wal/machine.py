@@ -138,6 +138,7 @@ class FabricMachine:
         )
 
     def apply(self, state: State, data: bytes, *, index: int, term: int) -> machine.Applied:
+        """Applies the entry, and checks after a change of coordinators that this version knows the state."""
         applied = machine.apply(state, data, index=index, term=term, known=self.schema)
         if applied.state.coordinators is not state.coordinators:
             self._check_understood(applied.state)
@@ -147,6 +148,7 @@ class FabricMachine:
         return snapshot.encode(state, index=index, term=term, between=_yield_gil)
 
     def decode(self, data: bytes) -> tuple[State, int, int]:
+        """Decodes a snapshot to its state, index and term, and checks that this version knows the state."""
         decoded = snapshot.decode(data, between=_yield_gil)
         self._check_understood(decoded[0])
         return decoded

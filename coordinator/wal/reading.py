@@ -87,6 +87,7 @@ def _replay(content: LogContent, segment: Segment) -> None:
 
 
 def _replay_entries(content: LogContent, segment: Segment, found: Entries) -> None:
+    """Adds a run of entries to the index, and raises Corrupt if it does not continue the log."""
     index = content.index
     if found.first_index != index.last_index + 1 or found.term < index.last_term:
         why = f"entry {found.first_index} of term {found.term} follows entry {index.last_index} of {index.last_term}"

@@ -28,6 +28,7 @@ class Syncer:
     loop."""
 
     def __init__(self, serve: Callable[[int, int], object]) -> None:
+        """Starts the sync thread, with pipes for its requests and answers."""
         self._loop = asyncio.get_running_loop()
         self._synced: Synced | None = None  # the callback of the sync in progress
         self._waiting: list[asyncio.Future[None]] = []
@@ -75,6 +76,7 @@ class Syncer:
 
 
 def _run(serve: Callable[[int, int], object], requests: int, answers: int) -> None:
+    """Runs `serve` on the two pipes until it returns, and then closes them."""
     serve(requests, answers)
     os.close(requests)
     os.close(answers)

@@ -44,6 +44,7 @@ def loops_of(engine: RunEngine) -> list[Loop]:
 
 
 def _loops(backend: Backend) -> list[Loop]:
+    """Returns the run engine's loops, the artifact sweeper and the image keeper."""
     from cloudless.coordinator.workflows.artifacts.files import ArtifactFiles
     from cloudless.coordinator.workflows.artifacts.sweeper import Sweeper
     from cloudless.coordinator.workflows.runs.engine import engine_of

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 
 
 def _loops(backend: Backend) -> list[Loop]:
+    """Creates the loops of the reconciler, the autoscalers, sleep and the platform checks."""
     from cloudless.coordinator.controllers.workloads import workload_loop
     from cloudless.coordinator.workloads.autoscalers.controller import AutoscalerLoop
     from cloudless.coordinator.workloads.platform_checks import PlatformChecks

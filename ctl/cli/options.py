@@ -168,6 +168,7 @@ def _typed(ctx: Context, incomplete: str) -> list[str]:
 
 
 def complete_contexts(ctx: typer.Context) -> list[str]:
+    """Returns the names of all contexts, or an empty list if their file cannot be read."""
     from cloudless.errors import CloudlessError
 
     try:

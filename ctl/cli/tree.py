@@ -220,6 +220,7 @@ class Command(TyperCommand):
     may_be_empty: Collection[str] = ()
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
+        """Adjusts how the parameters appear in help, and adds the global flags that the command lacks."""
         super().__init__(*args, **kwargs)
         for param in self.params:
             if param.metavar is None and (choices := getattr(param.type, "choices", None)):
@@ -281,17 +282,20 @@ class Group(TyperGroup):
         headings: Mapping[str, Collection[str]] | None = None,
         **kwargs: Any,
     ) -> None:
+        """Creates the group with its lazy commands and help headings, and adds the global flags."""
         super().__init__(no_args_is_help=True, rich_markup_mode=None, suggest_commands=False, **kwargs)
         self.lazy = dict(lazy or {})
         self.headings = headings or {}
         self.params += _GLOBAL_FLAGS
 
     def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
+        """Parses the arguments, refuses empty values among them, and returns those that are left."""
         left = super().parse_args(ctx, list(args))
         _refuse_empty(self, ctx, args)
         return left
 
     def invoke(self, ctx: Context) -> object:
+        """Applies the global flags that were given to this group, and then invokes the subcommand."""
         _take_global_flags(ctx)
         return super().invoke(ctx)
 
@@ -307,11 +311,13 @@ class Group(TyperGroup):
         self.lazy[name] = (location, "")
 
     def list_commands(self, ctx: Context) -> list[str]:
+        """Returns the names of loaded and lazy commands, in the order of the headings and then sorted."""
         names = self.commands.keys() | self.lazy.keys()
         ordered = [name for listed in self.headings.values() for name in listed]
         return [*ordered, *sorted(names.difference(ordered))]
 
     def get_command(self, ctx: Context, name: str) -> BaseCommand | None:
+        """Returns the command of this name or alias, importing it if it is lazy, or None."""
         if name in self.lazy:
             return _load(self.lazy[name][0])
         if name in self.commands:
@@ -319,6 +325,7 @@ class Group(TyperGroup):
         return _aliased(ctx, "" if self is root else self.name or "", name)
 
     def resolve_command(self, ctx: Context, args: list[str]) -> Any:
+        """Resolves the subcommand in the arguments, and raises with suggestions if it is unknown."""
         name = args[0] if args else ""
         if name and not name.startswith("-") and not ctx.resilient_parsing and self.get_command(ctx, name) is None:
             from cloudless.ctl.cli.suggestions import unknown_command
@@ -327,6 +334,7 @@ class Group(TyperGroup):
         return super().resolve_command(ctx, args)
 
     def format_options(self, ctx: Context, formatter: HelpFormatter) -> None:
+        """Writes the options and commands; a group with headings lists its commands first."""
         if not self.headings:
             super().format_options(ctx, formatter)
             return
@@ -341,6 +349,7 @@ class Group(TyperGroup):
                 formatter.write_dl([(name.ljust(width), self._summary(ctx, name)) for name in listed])
 
     def _summary(self, ctx: Context, name: str) -> str:
+        """Returns the command's one-line help, without importing a lazy one that has a stored summary."""
         if summary := self.lazy.get(name, ("", ""))[1]:
             return summary
         found = self.get_command(ctx, name)
@@ -398,6 +407,7 @@ def _callback(function: Callable[..., int | None]) -> Callable[..., int | None]:
     """Adapts a command function to Typer, which passes a Context in place of the App, and lists in place of tuples."""
 
     def callback(ctx: typer.Context, **values: object) -> int | None:
+        """Calls the command's function with the App and the parsed values, with lists as tuples."""
         arguments = {name: tuple(value) if isinstance(value, list) else value for name, value in values.items()}
         return function(ctx.ensure_object(App), **arguments)
 

@@ -35,6 +35,7 @@ def outside_values(words: Sequence[str], valued: Collection[str]) -> Iterator[in
 
 
 def _consumes_next(word: str, valued: Collection[str]) -> bool:
+    """Returns whether this flag, or cluster of short flags, takes the next word as its value."""
     if word.startswith("--") or not _is_flag(word):
         return word in valued
     # In a cluster such as `-itc`, the first letter that takes a value consumes the rest of the word.

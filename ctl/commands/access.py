@@ -220,6 +220,7 @@ def _listed(app: App) -> pb.ListAccessDevicesResponse:
 
 
 def _summary(device: pb.AccessDevice) -> str:
+    """Returns a sentence that says which namespaces and apps the device reaches, and until when."""
     parts = (*device.namespaces, *(f"app {app}" for app in device.apps))
     where = "all your namespaces" if ALL_NAMESPACES in device.namespaces else ", ".join(parts)
     until = instant(device.expires_at_ms) if device.expires_at_ms else "it is revoked"

@@ -23,6 +23,7 @@ def _status(app: App) -> pb.AuthorityStatus:
 
 
 def _next_step(status: pb.AuthorityStatus) -> str:
+    """Returns the user's next step in the CA's rotation, or "" if it is stable."""
     if status.phase == "stable":
         return ""
     if status.phase == "preparing":
@@ -33,6 +34,7 @@ def _next_step(status: pb.AuthorityStatus) -> str:
 
 
 def _show(app: App, status: pb.AuthorityStatus, format: str) -> None:
+    """Prints the CA's phase, next step, roots and awaited members, as tables or in a data format."""
     if format != "table":
         formats.print_data(app, format, formats.plain(status))
         return

@@ -89,6 +89,7 @@ def _leader_status(app: App, answer: control_pb2.GetStatusResponse) -> control_p
 
 
 def _row(view: control_pb2.CoordinatorView, answer: control_pb2.GetStatusResponse) -> tuple[str, ...]:
+    """Returns a coordinator's table row: name, role, lag, last contact, round trip, version, addresses."""
     known = view.coordinator
     behind = str(max(0, answer.last_index - view.match_index)) if view.match_index >= 0 else "-"
     contact = "-" if view.contact_age_ms < 0 or view.asked else f"{span(view.contact_age_ms)} ago"

@@ -77,6 +77,7 @@ def check_target(path: Path, *, force: bool) -> None:
 
 
 def print_backup(app: App, path: Path, info: file.BackupInfo, format: str, **more: str) -> None:
+    """Prints the backup's details as a line that calls its checksum verified, or in a data format."""
     made = f"made {instant(info.created_at_ms)} by version {info.version}"
     text = f"{path}: entry {info.index} of {info.trust_domain}, state {info.state_hash}, {made}; checksum verified"
     formats.print_result(app, format, _data(path, info) | more, text)
@@ -160,6 +161,7 @@ def recover(
 
 
 def _data(path: Path, info: file.BackupInfo) -> dict[str, object]:
+    """Returns the backup file's path, size and header fields as a dictionary for JSON or YAML."""
     return {
         "path": str(path),
         "bytes": path.stat().st_size,

@@ -239,6 +239,7 @@ def import_(
 
 
 def _add_context(known: Contexts, context: Context, *, make_current: bool, alone: bool) -> Contexts:
+    """Returns the contexts with this one added; a name clash raises, with advice if it is the only one."""
     try:
         return known.add(context, make_current=make_current)
     except AlreadyExists as error:

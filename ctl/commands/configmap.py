@@ -115,6 +115,7 @@ def _values(files: tuple[str, ...], literals: tuple[str, ...], lists: tuple[str,
 
 
 def _files_of(directory: str) -> list[Path]:
+    """Returns the sorted files directly in the directory; raises InvalidArgument if it is unreadable."""
     try:
         return sorted(path for path in Path(directory).expanduser().iterdir() if path.is_file())
     except OSError as error:

@@ -225,6 +225,7 @@ def _show(app: App, found: Sequence[pb.DomainCheck]) -> None:
 
 
 def _require_working(found: Sequence[pb.DomainCheck], start: str) -> None:
+    """Raises FailedPrecondition for the first failed check, with `start` before its message."""
     if failed := next((item for item in found if item.state == "failed"), None):
         raise FailedPrecondition(f"{start} {failed.message}", reason="DomainFails", remedy=failed.remedy)
 

@@ -81,6 +81,7 @@ def _read(app: App, text: str, full_name: str) -> Any:
 
 
 def _save_to_temp_file(text: str) -> str:
+    """Writes the text to a new temporary `.yaml` file, which is not deleted, and returns its path."""
     handle, path = tempfile.mkstemp(prefix="cloudless-edit-", suffix=".yaml")
     with os.fdopen(handle, "w") as file:
         file.write(text)

@@ -93,6 +93,7 @@ def _list(app: App, events: Sequence[types_pb2.Event], query: Query, format: str
 
 
 def _table(app: App, events: Sequence[types_pb2.Event], query: Query, format: str) -> tuple[list[str], list[list[str]]]:
+    """Returns the header and the rows of the events' table, without printing them."""
     moment = TableContext(app.clock.now_ms())
     return EVENT.table(events, moment, wide=format == "wide", with_namespace=query.all_namespaces)
 
@@ -173,6 +174,7 @@ def watch_events(
 
 
 def _show(app: App, event: types_pb2.Event, query: Query, format: str, widths: list[int]) -> None:
+    """Prints one watched event, as a table row with the given widths or in a data format."""
     if format in ("table", "wide"):
         app.print(table.row(_table(app, [event], query, format)[1][0], widths))
     else:

@@ -151,6 +151,7 @@ def _roots(document: type[Document]) -> dict[str, object]:
 
 
 def _print_overview(app: App, document: type[Document], recursive: bool) -> None:
+    """Prints the kind's top-level fields with their docs, and all nested ones if recursive."""
     app.print(f"apiVersion: {schema.API_VERSION}\nkind: {document.kind.name}\n")
     for name, cls in _roots(document).items():
         app.print(f"{name}  <object>\n    {document.field_docs[name]}")
@@ -159,6 +160,7 @@ def _print_overview(app: App, document: type[Document], recursive: bool) -> None
 
 
 def _print_fields(app: App, cls: Any, path: str, depth: int, recursive: bool) -> None:
+    """Prints the class's fields at this indentation, recursively if asked, and its unsupported keys."""
     indent = "    " * depth
     for field in schema.fields(cls):
         app.print(_line(cls, field, f"{path}.{field.key}", indent))
@@ -210,6 +212,7 @@ def resolve(path: str) -> tuple[object, Field | None]:
 
 
 def _unknown(word: str, known: list[str], parent: str) -> NotFound:
+    """Returns the NotFound error for an unknown field, suggesting a close or the known names."""
     close = difflib.get_close_matches(word, known, n=1, cutoff=0.6)
     remedy = f"did you mean {close[0]!r}?" if close else f"it has {', '.join(known)}"
     return NotFound(f"{parent or 'a manifest'} has no field {word!r}", reason="FieldNotFound", remedy=remedy)

@@ -28,6 +28,7 @@ _ALL: Final = "all"
 
 
 def _help() -> str:
+    """Returns the help text of `get`, with the resource types and examples."""
     types = (kind.plural + (f" ({', '.join(kind.aliases)})" if kind.aliases else "") for kind in kinds.TYPES)
     return f"""List resources, or show them by name.
 

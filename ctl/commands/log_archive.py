@@ -75,6 +75,7 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
 
 
 def _show(app: App, archive: pb.LogArchive, format: str) -> None:
+    """Prints the log archive's settings, size and warnings, or its message in a data format."""
     if format != "table":
         formats.print_data(app, format, formats.plain(archive))
         return

@@ -184,6 +184,7 @@ def _print(
     format: str,
     findings: Sequence[Finding] = (),
 ) -> None:
+    """Prints the planned changes and the data at stake as tables, or everything in a data format."""
     if format != "table":
         formats.print_data(
             app, format, formats.plain(answer) | ({"findings": list(map(asdict, findings))} if findings else {})
@@ -197,6 +198,7 @@ def _print(
 
 
 def _print_volumes(app: App, data: Sequence[control_pb2.DataAtStake]) -> None:
+    """Prints a table of the data at stake, with warnings if any would be erased."""
     rows = [
         [item.name or "not reported", item.kind, item.effect, item.node_id,
          f"{rough_bytes(item.used_bytes)} of {rough_bytes(item.size_bytes)}" if item.size_bytes

@@ -94,12 +94,14 @@ def evaluate(
 
 
 def _finding(finding: policy_pb2.PolicyFinding) -> str:
+    """Returns a line with the finding's policy, rule, field and message."""
     name = f"{finding.policy_namespace}/{finding.policy}" if finding.policy_namespace else finding.policy
     where = f"{finding.field}: " if finding.field else ""
     return f"policy {name}, rule {finding.rule}: {where}{finding.message}"
 
 
 def _show(app: App, verdicts: list[policy_pb2.PolicyVerdict], count: int, format: str) -> None:
+    """Prints each workload's verdict with its denials, audits and required signatures, or as data."""
     if format in ("json", "yaml"):
         formats.print_data(app, format, {"policies": count, "items": [formats.plain(verdict) for verdict in verdicts]})
         return

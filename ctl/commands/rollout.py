@@ -86,6 +86,7 @@ def status(
 
 
 def _describe_progress(workload: types_pb2.Workload) -> str:
+    """Returns one line with the rollout's state and counts, or with a job's status and message."""
     state = workload.status
     if verdicts.has_runs(workload):
         return f"{verdicts.status(workload).lower()}: {state.message or 'no run yet'}"
@@ -151,6 +152,7 @@ def _document(name: str, namespace: str, revision: types_pb2.WorkloadRevision) -
 def _print_history(
     app: App, revisions: list[types_pb2.WorkloadRevision], workload: types_pb2.Workload, no_headers: bool
 ) -> None:
+    """Prints a table of the workload's revisions, marking the current, stable and failed ones."""
     now_ms = app.clock.now_ms()
     rows = []
     for kept in revisions:
@@ -169,6 +171,7 @@ def _print_history(
 
 
 def _with_digest(container: spec_pb2.Container, digests: Any) -> str:
+    """Returns the container's source, followed by its shortened image digest if one is known."""
     digest = digests.get(container.image, "")
     return f"{source(container)}@{digest[:_DIGEST_SHOWN]}" if digest else source(container)
 

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
 
 def _complete(ctx: typer.Context, incomplete: str) -> list[str]:
+    """Returns shell completions: workload names, and also workflows until a `/` has been typed."""
     workloads = options.names_of("workload")(ctx, incomplete)
     return workloads if "/" in incomplete else [*workloads, *options.names_of("workflow")(ctx, "workflow/")]
 

@@ -93,6 +93,7 @@ def _repair(answer: repair_pb2.GetStorageStatusResponse, now_ms: int) -> Iterato
 
 
 def _collection_line(answer: repair_pb2.GetStorageStatusResponse, now_ms: int) -> str:
+    """Returns the status line on garbage collection: suspended, or its last and next sweep."""
     if answer.collection_suspended:
         return pair("Collection", "suspended after a restore; see `cloudlessctl storage resume --help`")
     last = f"last sweep {age(answer.collected_at_ms, now_ms)} ago" if answer.collected_at_ms else "no sweep yet"
@@ -113,6 +114,7 @@ def _metadata(statuses: list[control_pb2.GetStatusResponse], survives: int) -> I
 
 
 def _bucket_row(health: repair_pb2.BucketHealth, limit: int | None) -> list[object]:
+    """Returns a bucket's table row, with the losses that it survives capped at `limit`."""
     losses = health.survives if limit is None else min(health.survives, limit)
     survives = counted(losses, "loss", "losses") if health.chunks and health.survives >= 0 else "-"
     counts = (health.chunks, health.degraded, health.recoded, health.pending)
@@ -120,6 +122,7 @@ def _bucket_row(health: repair_pb2.BucketHealth, limit: int | None) -> list[obje
 
 
 def _holder_row(holder: repair_pb2.HolderStatus, now_ms: int) -> list[object]:
+    """Returns a holder node's table row: state, zone, usage, chunks, last scrub and notes."""
     notes = [holder.refusing] if holder.refusing else []
     if holder.absent_since_ms and holder.refusing != "Starting":
         notes.append(f"absent for {age(holder.absent_since_ms, now_ms)}")

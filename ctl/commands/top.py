@@ -219,6 +219,7 @@ def _past(app: App, what: str) -> tuple[list[str], str]:
 
 
 def _node_usage(view: control_pb2.NodeView) -> dict[str, Any]:
+    """Returns the node's CPU and memory usage, capacity and heartbeat age as a dictionary."""
     capacity = view.node.device.capacity
     return {
         "name": view.node.id,
@@ -271,6 +272,7 @@ def _share(used: int, capacity: int) -> str:
 def _show(
     app: App, rows: list[dict[str, Any]], header: list[str], cells: list[list[str]], *, format: str, no_headers: bool
 ) -> None:
+    """Prints the cells as a table, or a note if there are none, or the rows in a data format."""
     if format not in ("table", "wide"):
         formats.show_data(app, format, rows, single=False, data=dict, name=lambda row: str(row["name"]))
     elif not rows:

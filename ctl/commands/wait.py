@@ -90,6 +90,7 @@ def wait(
 
 
 def _wait_for_run(app: App, name: str, condition: str, timeout_ms: int, format: str) -> None:
+    """Waits for the run's outcome if the condition is `complete`, and otherwise for that condition."""
     from cloudless.ctl.output import formats
     from cloudless.ctl.resources.run import calls
     from cloudless.ctl.resources.run import wait as runs

@@ -50,6 +50,7 @@ def plain(message: Any) -> dict[str, Any]:
 
 
 def _plain_value(field: Any, value: Any) -> object:
+    """Converts one field value: a message to plain data, an enum to its word, and bytes to Base64."""
     if field.message_type is not None:
         return plain(value)
     if field.enum_type is not None:

@@ -77,6 +77,7 @@ def render(template: str, value: object) -> str:
 
 
 def _render(blocks: list[_Block], value: object) -> Iterator[str]:
+    """Yields the text of each block: literals, a path's results joined by spaces, and expanded ranges."""
     for block in blocks:
         if block.path is None:
             yield block.text
@@ -103,6 +104,7 @@ def _syntax_error(template: str, position: int) -> Exception:
 
 
 def _parse_literal(text: str, template: str) -> str:
+    """Returns the text of a single- or double-quoted literal, with its JSON escapes decoded."""
     quoted = text if text[0] == '"' else '"' + text[1:-1].replace('"', '\\"') + '"'
     try:
         return str(json.loads(quoted))
@@ -111,6 +113,7 @@ def _parse_literal(text: str, template: str) -> str:
 
 
 def _parse_path(text: str, template: str) -> list[Step]:
+    """Compiles a path into its steps, and raises a usage error for invalid syntax."""
     text = text.removeprefix("$").removeprefix("@")
     if text and text[0] not in ".[":
         text = "." + text
@@ -128,6 +131,7 @@ def _parse_path(text: str, template: str) -> list[Step]:
 
 
 def _compile_step(found: re.Match[str]) -> Step:
+    """Returns the function that maps a list of values to the results of the matched path step."""
     if found["deep"]:
         return lambda values: [hit for value in values for hit in _deep(value, found["deep"])]
     if found["all"] or found["field"] == "*":
@@ -147,6 +151,7 @@ def _compile_step(found: re.Match[str]) -> Step:
 
 
 def _children(value: object) -> list[object]:
+    """Returns a dictionary's values or a list's items, and an empty list for anything else."""
     if isinstance(value, dict):
         return list(value.values())
     return value if isinstance(value, list) else []
@@ -188,6 +193,7 @@ def _filter(found: re.Match[str]) -> Step:
 
 
 def _compare(left: Any, operator: str, right: Any) -> bool:
+    """Applies the comparison; an ordering is False unless both are numbers or both are strings."""
     if operator in ("==", "!="):
         return (left == right) is (operator == "==")
     numbers = isinstance(left, int | float) and isinstance(right, int | float)

@@ -18,6 +18,7 @@ class Progress:
         self._shown = ""
 
     def show(self, text: str) -> None:
+        """Replaces the progress line on stderr with the text, cut to the width; only on a terminal."""
         if not self.is_live or text == self._shown:
             return
         import shutil

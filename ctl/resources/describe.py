@@ -33,6 +33,7 @@ def block(title: str, lines: Iterable[str]) -> Iterator[str]:
 
 
 def rows(header: Sequence[str], cells: Sequence[Sequence[object]]) -> list[str]:
+    """Lays out the cells as table lines with "-" for empty ones, or returns nothing without any rows."""
     return table.layout(header, [[table.safe(cell) or "-" for cell in row] for row in cells]) if cells else []
 
 
@@ -59,6 +60,7 @@ def command(words: Iterable[str]) -> str:
 
 
 def labels(values: Any) -> str:
+    """Formats a mapping as sorted `key=value` pairs, or as "none"."""
     return ", ".join(f"{key}={value}" for key, value in sorted(values.items())) or "none"
 
 

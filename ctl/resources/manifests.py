@@ -160,6 +160,7 @@ def refuse_problems(app: App, problems: Sequence[Problem], consequence: str = ""
 
 
 def working_directory() -> Path:
+    """Returns the current directory, or the root directory if the current one was deleted."""
     try:
         return Path.cwd()
     except FileNotFoundError:  # it was deleted, which matters only to relative paths
@@ -183,6 +184,7 @@ def _kustomize_error(command: str, folder: Path) -> InvalidArgument:
 
 
 def sources_of(app: App, files: Sequence[str], *, recursive: bool = False) -> Iterator[Source]:
+    """Yields the manifests of each file, directory or `-`, and refuses URLs, Kustomize and Python files."""
     from cloudless.manifest import Source
 
     command = app.command
@@ -235,6 +237,7 @@ def _models(app: App, entries: Sequence[Path]) -> list[Path]:
 
 
 def _note_skipped(app: App, why: str, names: Sequence[str]) -> None:
+    """Prints a note with the reason and the first of the names, unless there are none."""
     if names:
         app.note(f"note: {why}: {', '.join(names[:_NAMED_MAX])}{' and more' if names[_NAMED_MAX:] else ''}")
 
@@ -250,6 +253,7 @@ def _note_unread(app: App, entries: Sequence[Path], *, has_manifests: bool) -> N
 
 
 def _bytes(path: Path) -> bytes:
+    """Returns the file's content, or raises InvalidArgument if it cannot be read."""
     try:
         return path.read_bytes()
     except FileNotFoundError:

@@ -102,6 +102,7 @@ def _polling_size(report: Callable[[int, int], None]) -> Iterator[None]:
     ended = threading.Event()
 
     def poll(last: tuple[int, int]) -> None:
+        """Polls the terminal's size until the end, and reports each change."""
         while not ended.wait(_RESIZE_POLL_S):
             if (now := size()) != last:
                 report(*(last := now))

@@ -248,6 +248,7 @@ def read_addresses(message: bytes) -> tuple[str, frozenset[str]]:
 
 
 def _skip_name(message: bytes, position: int) -> int:
+    """Returns the offset after a possibly compressed name, and raises ValueError if it is invalid."""
     while True:
         length = _exactly(message, position, 1)[0]
         if length >= 0xC0:

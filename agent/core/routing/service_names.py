@@ -61,6 +61,7 @@ class _AppNames:
     """Indexes the names that the replicas of Compose apps resolve."""
 
     def __init__(self, services: Iterable[CatalogueService]) -> None:
+        """Indexes the Compose services by their names and aliases, per app and per network."""
         services = sorted((service for service in services if service.compose_service), key=lambda service: service.key)
         self._replicas = AppReplicas(services)
         self._own: dict[tuple[str, str], dict[str, tuple[CatalogueService, ...]]] = {}  # by namespace and app

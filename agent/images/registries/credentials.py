@@ -50,10 +50,12 @@ class FileCredentials:
         self._known: Mapping[str, Credential] = {}
 
     async def find(self, registry: str, repository: str, secrets: PullSecrets | None = None) -> Credential | None:
+        """Reloads the credentials file if it has changed, and returns the matching credential or None."""
         self._refresh()
         return registries.find(self._known, registry, repository)
 
     def _refresh(self) -> None:
+        """Reloads the file if it has changed; raises if it is exposed to others, unreadable or invalid."""
         try:
             with self._path.open("rb") as file:
                 status = os.fstat(file.fileno())
@@ -89,6 +91,7 @@ class WorkloadCredentials:
         self._node = node
 
     async def find(self, registry: str, repository: str, secrets: PullSecrets | None = None) -> Credential | None:
+        """Returns the matching credential from the workload's pull secrets, or else the node's, or None."""
         if secrets is not None:
             found = registries.find(await self._ask(secrets), registry, repository)
             if found is not None:

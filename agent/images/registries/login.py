@@ -220,6 +220,7 @@ def _secrets(credential: Credential | None) -> tuple[str, ...]:
 
 
 def denied_after_redirect(host: Host, repository: str, text: str) -> FailedPrecondition:
+    """Returns the error that a redirect's target denies access, since credentials do not follow it."""
     return FailedPrecondition(
         f"{host.redirected_from} redirects {repository} to {host.address}, which denies anonymous access{text}",
         reason=UNAUTHORIZED,

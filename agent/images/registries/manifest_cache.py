@@ -39,6 +39,7 @@ class ManifestCache:
         return False
 
     def get(self, reference: Reference, digest: str) -> bytes | None:
+        """Returns the cached manifest and marks it as used; None if it is missing or has another digest."""
         path = self._path(reference, digest)
         try:
             data = path.read_bytes()
@@ -49,6 +50,7 @@ class ManifestCache:
         return data if digest_of(data) == digest else None
 
     def put(self, reference: Reference, data: bytes) -> None:
+        """Stores the manifest under its digest and evicts old ones; a failure is only logged."""
         try:
             self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             write_atomic(self._path(reference, digest_of(data)), data)

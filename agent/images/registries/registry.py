@@ -96,6 +96,7 @@ class Registry:
         jitter: Callable[[], float] = random.random,
         now_s: Callable[[], float] = time.monotonic,
     ) -> None:
+        """Sets up the transport and the credentials: given, from a file or anonymous, after pull secrets."""
         self._config = config
         self._now_s = now_s
         self._cache = cache
@@ -199,6 +200,7 @@ class Registry:
         return document
 
     async def _download(self, host: Host, reference: Reference, name: str, accept: str) -> Document:
+        """Fetches a manifest from one host, and raises unless it has the requested or announced digest."""
         async with self._get(host, reference, f"manifests/{name}", accept=accept) as response:
             data = await read_all(host, response, limit=DOCUMENT_BYTES_MAX)
             announced, media_type = _header_digest(response), _media_type(response)
@@ -429,6 +431,7 @@ def mismatch(message: str) -> FailedPrecondition:
 
 
 async def _pieces(host: Host, response: Any) -> AsyncIterator[bytes]:
+    """Yields the response's raw body in pieces, and reports a broken transfer as an unreachable host."""
     import httpx
 
     try:

@@ -60,6 +60,7 @@ def _retry_after_s(headers: Any) -> float:
 
 
 def _date(text: str) -> datetime | None:
+    """Parses an HTTP date, taking UTC if it has no zone, and returns None if it is invalid."""
     try:
         found = parsedate_to_datetime(text)
     except (ValueError, OverflowError):

@@ -37,6 +37,7 @@ def hosts_of(reference: Reference, config: RegistriesConfig) -> tuple[Host, ...]
 
 
 def _host(address: str, account: str, insecure: dict[str, str], *, mirrors: str = "") -> Host:
+    """Returns the host with verified HTTPS, or with its listed scheme unverified if it is insecure."""
     scheme = insecure.get(address)
     return Host(address, account, scheme or "https", verify=scheme is None, mirrors=mirrors)
 

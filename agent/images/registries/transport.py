@@ -114,6 +114,7 @@ class Transport:
         raise Unavailable(f"{host.address} redirects too many times", reason=UNAVAILABLE)
 
     def _client(self, verify: bool, proxy: str) -> httpx.AsyncClient:
+        """Returns the cached cookie-less HTTP client for this TLS mode and proxy, creating it if needed."""
         client = self._clients.get((verify, proxy))
         if client is None:
             from http.cookiejar import CookieJar, DefaultCookiePolicy
@@ -141,6 +142,7 @@ class Transport:
         return client
 
     def _context(self, verify: bool) -> ssl.SSLContext:
+        """Returns a TLS context with the system's or certifi's CAs and `ca_file`, verifying only if asked."""
         context = client_context()
         if not context.get_ca_certs():  # the device has no CA store
             import certifi

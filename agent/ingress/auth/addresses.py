@@ -32,6 +32,7 @@ def permitted(addresses: Iterable[str], local: Collection[IPv4Network]) -> tuple
 
 
 def local_networks() -> list[IPv4Network]:
+    """Returns the IPv4 network of each address of this machine's interfaces, including loopback."""
     found = (entry for link in psutil.net_if_addrs().values() for entry in link if entry.family == socket.AF_INET)
     return [IPv4Network((entry.address, entry.netmask or 32), strict=False) for entry in found]
 
@@ -60,6 +61,7 @@ class PublicAddresses:
             self._wanted.set()
 
     async def run(self) -> None:
+        """Resolves the wanted names periodically and on demand, and forgets the others, until cancelled."""
         pool = ThreadPoolExecutor(_LOOKUPS_MAX, "checker-dns")  # a slow name server must not hold the agent's threads
         try:
             while True:
@@ -71,6 +73,7 @@ class PublicAddresses:
             pool.shutdown(wait=False, cancel_futures=True)
 
     async def _refresh(self, name: str, pool: ThreadPoolExecutor) -> None:
+        """Resolves one name, keeping its old addresses on failure, and calls `on_change` if they differ."""
         try:
             found = await asyncio.get_running_loop().run_in_executor(pool, resolve, name)
         except OSError:

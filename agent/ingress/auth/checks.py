@@ -60,6 +60,7 @@ class Checks:
     """Finds the checks of a table's routes, which are given in order of precedence."""
 
     def __init__(self, routes: Sequence[IngressRoute]) -> None:
+        """Indexes the routes by host, and notes the hosts and services that have a login."""
         self._by_host: dict[str, list[IngressRoute]] = {}
         for route in routes:
             self._by_host.setdefault(route.host, []).append(route)

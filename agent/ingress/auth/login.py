@@ -46,6 +46,7 @@ class _Question:
         return f"{self.cookie_name}-{state[:_STATE_IN_NAME]}"
 
     def set_cookie(self, response: web.Response, name: str, value: str = "", ttl_ms: int = 0) -> None:
+        """Adds an HttpOnly Set-Cookie header to the response; with the defaults, it deletes the cookie."""
         flags = f"Max-Age={ttl_ms // 1000}; Path=/; HttpOnly; SameSite=Lax{'; Secure' if self._secure else ''}"
         response.headers.add("Set-Cookie", f"{name}={value}; {flags}")
 
@@ -124,6 +125,7 @@ async def _finish(sessions: Sessions, question: _Question) -> web.Response:
 
 
 async def _log_out(sessions: Sessions, question: _Question) -> web.Response:
+    """Ends the site session, and returns a 401 page that clears its cookie; refuses other sites."""
     if question.headers.get("Sec-Fetch-Site", "none") not in ("none", "same-origin"):
         raise PermissionDenied("another site cannot log you out")
     if question.visit.session:

@@ -66,6 +66,7 @@ class Sessions:
         raise answer
 
     async def end(self, visit: Visit) -> None:
+        """Ends the visit's session at a coordinator and drops its cached answers, if it is logged in."""
         if (await self.check(visit)).user:
             await self._call("EndSiteSession", pb.EndSiteSessionRequest(origin=visit.origin, session=visit.session))
             for ended in [cached for cached in self._known if cached.session == visit.session]:

@@ -29,6 +29,7 @@ class Coordinator(Protocol):
 
 
 def no_coordinator() -> Coordinator:
+    """Always raises Unavailable, as the stand-in for a connection to a coordinator."""
     raise Unavailable("no coordinator is connected", reason="CoordinatorUnreachable")
 
 
@@ -67,11 +68,13 @@ class Sockets:
         self._is_open = True
 
     async def close(self) -> None:
+        """Closes the listening sockets, and cancels the open console tunnels."""
         self._is_open = False
         await self._stack.aclose()
         await cancel_all(list(self._tunnels))
 
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Starts a task that tunnels the accepted connection to the console."""
         self._tunnels.add(task := asyncio.create_task(self._tunnel(reader, writer), name="console-tunnel"))
         task.add_done_callback(self._tunnels.discard)
 

@@ -33,6 +33,7 @@ class OpenStreams:
         self._added.set()
 
     async def run(self) -> None:
+        """Checks the tracked visits at intervals, with an occasional sweep, and idles while there are none."""
         rounds = 0
         while await self._added.wait():
             await asyncio.sleep(_POLL_INTERVAL_S)

@@ -79,10 +79,12 @@ def lines(
 
 
 def ca_file(pem: str) -> str:
+    """Returns the file name for a CA certificate, derived from the hash of its PEM text."""
     return f"ca-{hashlib.sha256(pem.encode()).hexdigest()}.pem"
 
 
 def _timeouts(timeout_ms: int) -> Iterator[str]:
+    """Yields the server timeout, and either a longer tunnel timeout or `no option abortonclose`."""
     yield f"timeout server {timeout_ms}ms"
     if timeout_ms > TUNNEL_TIMEOUT_MS:
         yield f"timeout tunnel {timeout_ms}ms"
@@ -141,6 +143,7 @@ def _servers(route: Route, endpoints: Endpoints) -> Iterator[str]:
 
 
 def _address_checks(route: Route) -> Iterator[str]:
+    """Yields the rules that refuse clients outside the route's allow list or in its deny list."""
     refuse = "tcp-request content reject" if route.passthrough else "http-request deny"
     if route.allow_from:
         yield from (*network_acl("allowed", "var(txn.client)", route.allow_from), f"{refuse} unless allowed")
@@ -149,6 +152,7 @@ def _address_checks(route: Route) -> Iterator[str]:
 
 
 def _credential_checks(route: Route) -> Iterator[str]:
+    """Yields the rules for the route's password authentication and its external checker, if any."""
     if route.users is not None:
         yield from _authentication(route.users, route.realm or "Restricted")
     if route.check is not None:
@@ -156,6 +160,7 @@ def _credential_checks(route: Route) -> Iterator[str]:
 
 
 def checker_servers(checker: Checker, endpoints: Endpoints) -> Iterator[str]:
+    """Yields the checker's TLS defaults, a server line per endpoint, and disabled spare slots."""
     if name := checker.server_name:
         verify = f"required verifyhost {name} ca-file @system-ca" if checker.verify else "none"
         yield f"default-server ssl sni str({name}) verify {verify}"
@@ -186,6 +191,7 @@ def _authentication(users: Users, realm: str) -> Iterator[str]:
 
 
 def _body_limit(limit_bytes: int, *, filters: bool) -> Iterator[str]:
+    """Yields the rules that refuse large bodies; without filters, bodies of unknown length get 411."""
     yield f"http-request deny deny_status 413 if {{ req.hdr_val(content-length) gt {limit_bytes} }}"
     if filters:
         yield f"filter lua.body_limit {limit_bytes}"

@@ -131,6 +131,7 @@ def _checkers(routing: Routing, endpoints: Mapping[str, Endpoints], setup: Setup
 
 
 def _global(setup: Setup, lua: Iterable[str]) -> Iterator[str]:
+    """Yields the lines of HAProxy's `global` section, including the Lua scripts to load."""
     yield "expose-experimental-directives"  # needed for normalize-uri
     yield "noreuseport"  # avoids sharing a port with another HAProxy
     yield f"maxconn {setup.connections_max}"
@@ -149,6 +150,7 @@ def _global(setup: Setup, lua: Iterable[str]) -> Iterator[str]:
 
 
 def _defaults(setup: Setup, longest_timeout_ms: int) -> Iterator[str]:
+    """Yields the lines of HAProxy's `defaults` section: mode, balancing, retries and timeouts."""
     yield "mode http"
     yield "balance roundrobin"
     yield "http-reuse safe"
@@ -171,6 +173,7 @@ def _defaults(setup: Setup, longest_timeout_ms: int) -> Iterator[str]:
 
 
 def _frontends(routing: Routing, setup: Setup, *, body_limits: bool, resets: bool) -> Iterator[str]:
+    """Yields each listener's frontend section, with its handover backends and any TLS passthrough."""
     for scheme, listener in setup.listeners.items():
         tls = ""
         if scheme == "https":
@@ -212,12 +215,14 @@ def _frontends(routing: Routing, setup: Setup, *, body_limits: bool, resets: boo
 
 
 def _passthrough(listener: Listener, routing: Routing, setup: Setup) -> Iterator[str]:
+    """Yields the sections of the TCP frontend for passthrough and of the backend that terminates TLS."""
     yield _section("frontend tls", [*_public_binds(listener, setup), *passthrough.frontend(setup.connections_max)])
     timeout = f"timeout tunnel {max(backends.TUNNEL_TIMEOUT_MS, _longest_timeout_ms(routing))}ms"
     yield _section("backend terminate", [*passthrough.BACKEND, timeout, _inner_server(passthrough.SOCKET, setup)])
 
 
 def _public_binds(listener: Listener, setup: Setup, tls: str = "") -> Iterator[str]:
+    """Yields the listener's `bind` lines, and rules that expect the PROXY protocol from balancers."""
     yield from (f"bind {host}:{listener.port}{' v6only' if ':' in host else ''}{tls}" for host in listener.hosts)
     if setup.proxy_protocol_from:
         yield from network_acl("balancer", "src,lower", setup.proxy_protocol_from)

@@ -85,6 +85,7 @@ def _client_address(proxies: Sequence[str]) -> Iterator[str]:
 
 
 def _client_headers(rest: str, condition: str = "") -> Iterator[str]:
+    """Yields the rules that set X-Real-IP and Forwarded to the client's address, IPv6 in brackets."""
     only = f" if {condition}" if condition else ""
     yield f"http-request set-header x-real-ip %[var(txn.client)]{only}"
     yield f"http-request set-header forwarded 'for=%[var(txn.client)];{rest}'{only}"

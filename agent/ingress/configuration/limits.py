@@ -45,6 +45,7 @@ def rate(limit: IngressRateLimit, *, namespace: str, scope: str) -> Iterator[str
 
 
 def in_flight(limit: IngressInFlightLimit, scope: str) -> Iterator[str]:
+    """Yields the rules that count requests in progress by the limit's key, and answer 429 above it."""
     yield from _key(limit.by, scope)
     yield "http-request track-sc2 var(txn.counted) table in_flight"
     yield f"http-request deny deny_status 429 unless {{ sc2_conn_cur le {limit.requests} }}"

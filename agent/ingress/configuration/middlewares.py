@@ -72,6 +72,7 @@ def _request(route: Route, number: int, step: options.IngressMiddleware, ports: 
 
 
 def _headers(rule: str, headers: options.IngressHeaders, condition: str) -> Iterator[str]:
+    """Yields the rules that remove, set and add headers when the condition holds."""
     if headers.https_only:
         condition += " { var(txn.scheme) -m str https }"
     for name in headers.remove:
@@ -82,6 +83,7 @@ def _headers(rule: str, headers: options.IngressHeaders, condition: str) -> Iter
 
 
 def _redirect(redirect: options.IngressRedirect, ports: Mapping[str, int]) -> Iterator[str]:
+    """Yields the rules that redirect to another scheme, by a regular expression, or to a fixed URL."""
     if scheme := redirect.scheme:
         usual = 443 if scheme == "https" else 80
         port = redirect.port or ports.get(scheme) or usual
@@ -111,6 +113,7 @@ def _substitute(sample: str, pattern: patterns.Pattern, to: str) -> Iterator[str
 
 
 def _rewrite(rewrite: options.IngressRewrite) -> Iterator[str]:
+    """Yields the rules that rewrite the path, and one that refuses a result with a dot segment."""
     if rewrite.add_prefix:
         yield f"http-request set-path {literal(rewrite.add_prefix)}%[path]"
     elif rewrite.to and not rewrite.regex:
@@ -129,6 +132,7 @@ def _rewrite(rewrite: options.IngressRewrite) -> Iterator[str]:
 
 
 def _strip_prefixes(prefixes: Sequence[str]) -> Iterator[str]:
+    """Yields the rules that put the path less its first matching prefix in a variable, noting the prefix."""
     yield f"http-request unset-{_TARGET}"
     for prefix in prefixes:
         first = f"!{_CHANGED} {{ path -m beg {word(prefix)} }}"
@@ -145,6 +149,7 @@ def _strip_match(pattern: patterns.Pattern) -> Iterator[str]:
 
 
 def _cors_request(cors: options.IngressCors, number: int) -> Iterator[str]:
+    """Yields the rules that note an allowed origin in a variable, and answer preflight requests."""
     allowed = f"var(txn.origin{number})"
     if "*" in cors.allow_origins:
         yield f"http-request set-{allowed} str(*)"
@@ -166,6 +171,7 @@ def _cors_request(cors: options.IngressCors, number: int) -> Iterator[str]:
 
 
 def _cors_response(cors: options.IngressCors, number: int, reached: str) -> Iterator[str]:
+    """Yields the rules that add the CORS and Vary headers to a response."""
     allowed, rule = f"var(txn.origin{number})", "http-after-response set-header access-control"
     yield f"{rule}-allow-origin %[{allowed}] if {reached} {{ {allowed} -m found }}"
     if cors.allow_credentials:

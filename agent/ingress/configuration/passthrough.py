@@ -16,10 +16,12 @@ SOCKET: Final = "tls.sock"
 
 
 def sites_map(routes: Iterable[Route], selection: Selection) -> str:
+    """Returns the text of the map file from site key to backend, for the passthrough routes."""
     return "".join(f"{selection.sites[route.host]} {route.backend}\n" for route in routes if route.passthrough)
 
 
 def frontend(connections_max: int) -> Iterator[str]:
+    """Yields the lines of the TCP frontend that routes by SNI, and by default terminates TLS."""
     yield "mode tcp"
     yield f"maxconn {connections_max // 2}"  # each may need a second connection, to the HTTPS frontend
     yield "tcp-request inspect-delay 30s"

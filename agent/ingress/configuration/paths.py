@@ -82,6 +82,7 @@ def rules(selection: Selection) -> Iterator[str]:
 
 
 def _normalise() -> Iterator[str]:
+    """Yields the rules that normalize a request's path and leave its query unchanged."""
     yield "http-request set-var(txn.query) query"  # saved, as the normalisers would change it too
     yield "http-request set-pathq %[path]"
     for step in ("percent-decode-unreserved strict", "path-merge-slashes", "path-strip-dot", "path-strip-dotdot full"):

@@ -35,6 +35,7 @@ class Selection:
     """Writes the maps and rules that select among routes, which are given in order of precedence."""
 
     def __init__(self, routes: Sequence[Route]) -> None:
+        """Groups the routes by host, without passthrough ones, and numbers the hosts as sites."""
         self.by_host: dict[str, list[Route]] = {"": []}
         for route in routes:
             self.by_host.setdefault(route.host, []).extend(() if route.passthrough else (route,))
@@ -56,6 +57,7 @@ class Selection:
         }
 
     def acls(self) -> Iterator[str]:
+        """Yields the ACL lines for the conditions of the routes whose hosts are matched in order."""
         for route in (route for routes in self.ordered.values() for route in routes):
             for number, (name, test) in enumerate(_named(route)):
                 if test.type == "client":
@@ -128,6 +130,7 @@ def _sample(test: IngressCondition) -> str:
 
 
 def _acl(name: str, test: IngressCondition) -> Iterator[str]:
+    """Yields the ACL lines that match the condition's values, or its mere presence if it has none."""
     sample = _sample(test)
     if test.values:
         yield from syntax.text_acl(name, sample, (_spelling(test.type, value) for value in test.values))

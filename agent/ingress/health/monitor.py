@@ -66,12 +66,14 @@ class BackendMonitor:
                 await asyncio.sleep(_GATHER_S)
 
     async def _check(self, key: str, target: Target, *, thorough: bool) -> None:
+        """Probes one endpoint, records the outcome in the ledger, and wakes the monitor."""
         outcome = await self._probe(target, thorough=thorough)
         self._probes -= 1
         self.ledger.record(key, target, outcome, asyncio.get_running_loop().time())
         self._wake.set()
 
     async def _poll_counters(self) -> None:
+        """Reads the counters of all backends and of failing ones' servers, at intervals, until cancelled."""
         pause_s = POLL_S
         while True:
             await asyncio.sleep(pause_s)

@@ -75,6 +75,7 @@ async def _attempt(target: Target, protocol: str, method: str, timeout_s: float)
 
 
 async def _connect(target: Target) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    """Opens a TCP connection with a timeout, through a quiet socket if the target may sleep."""
     async with asyncio.timeout(_CONNECT_S):
         if target.may_sleep:
             return await asyncio.open_connection(sock=await quiet_socket(target.address, target.port))

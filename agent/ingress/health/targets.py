@@ -61,6 +61,7 @@ def backends_of(
 
 
 def backend_of(route: Route) -> str:
+    """Returns the id under which the health of the route's service, port and protocol is tracked."""
     names = {"namespace": route.namespace, "ingress": route.ingress, "service": route.service}
     return backend_id(**names, port=route.port, protocol=_protocol(route))
 
@@ -68,6 +69,7 @@ def backend_of(route: Route) -> str:
 def _targets(
     key: str, route: Route, service: CatalogueService, obstacle: Callable[[ServiceEndpoint, int], str]
 ) -> tuple[Target, ...]:
+    """Returns a limited number of the route's usable endpoints as probe targets, ready ones first."""
     if (at := port_index(service.ports, route.port)) is None:
         return ()
     usable = [

@@ -127,6 +127,7 @@ class Resolver:
         return bind() if self.descriptors is None else self.descriptors.socket(_name(kind, address), str(port), bind)
 
     async def _serve(self, datagrams: socket.socket, streams: socket.socket, network: IPv4Network) -> None:
+        """Answers one network's UDP and TCP queries until cancelled, after awaiting `before_answering`."""
         await self.before_answering()
         loop = asyncio.get_running_loop()
         server = await asyncio.start_server(
@@ -258,6 +259,7 @@ class Resolver:
     async def _reply_after(
         self, update: Coroutine[object, object, None], found: bytes, reply: Callable[[bytes], None]
     ) -> None:
+        """Awaits the update, and then replies with the answer that was found before it."""
         await update
         reply(found)
 
@@ -294,6 +296,7 @@ class Resolver:
 
 
 def _reply(datagrams: socket.socket, receiver: tuple[str, int], answer: bytes) -> None:
+    """Sends the answer as a datagram, and ignores a failure."""
     with contextlib.suppress(OSError):  # the buffer is full, or the replica is gone
         datagrams.sendto(answer, receiver)
 
@@ -304,6 +307,7 @@ def _name(kind: socket.SocketKind, address: str) -> str:
 
 
 def _bound(kind: int, address: str, port: int) -> socket.socket:
+    """Returns a non-blocking socket bound to a possibly absent address, and listening if it is TCP."""
     made = socket.socket(socket.AF_INET, kind | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK)
     try:
         if kind == socket.SOCK_STREAM:

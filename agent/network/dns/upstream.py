@@ -56,6 +56,7 @@ class HostServers:
         self._until_s = -1.0
 
     def __call__(self) -> tuple[str, ...]:
+        """Returns the host's name servers other than this resolver, rereading their file at intervals."""
         now_s = self._now_s()
         if now_s >= self._until_s:
             self._until_s = now_s + _CHECK_S
@@ -152,6 +153,7 @@ class Upstream:
                     return answer
 
     def _socket(self, server: str, kind: int) -> socket.socket:
+        """Creates an unconnected socket of the server's family, in the network namespace if one is set."""
         family = socket.AF_INET6 if ":" in server else socket.AF_INET
         make = partial(socket.socket, family, kind | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK)
         return make() if self.namespace is None else namespaces.inside(self.namespace, make)

@@ -104,6 +104,7 @@ def _manager(ruleset: Ruleset, drop: Drop) -> str:
 
 
 def _describe_rule(ruleset: Ruleset, base: BaseChain, drop: Drop) -> str:
+    """Returns the text of the dropping rule or policy, with its table and chain."""
     where = f"{ruleset.table if ruleset.program == 'nft' else PurePath(ruleset.program).name} {base.name}"
     if not drop.rule:
         return f"policy drop of {where}"

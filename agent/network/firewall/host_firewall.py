@@ -151,5 +151,6 @@ def _shared_chains(shared: Mapping[str, Collection[str]] = _SHARED) -> Iterator[
 
 
 def _legacy_chains() -> Iterator[iptables_legacy.LegacyChain]:
+    """Yields the legacy FORWARD chains of IPv4 and IPv6, and the INPUT chains of IPv4 only."""
     yield from iptables_legacy.chains("FORWARD")
     yield from (chain for chain in iptables_legacy.chains("INPUT") if not chain.name.startswith("ip6"))

@@ -85,6 +85,7 @@ def _program(name: str) -> str:
 
 
 def _run(program: str, *arguments: str) -> str:
+    """Runs the program with a bounded wait for its lock and returns its output, or raises Internal."""
     try:
         return run_command(program, "-w", str(_LOCK_S), *arguments, timeout_s=_TIMEOUT_S)
     except OSError as error:

@@ -68,6 +68,7 @@ def read() -> list[Ruleset]:
 
 
 def _run(*command: str) -> str:
+    """Returns the command's output, or raises Internal if it fails or times out."""
     try:
         return subprocess.run(command, capture_output=True, errors="replace", timeout=_TIMEOUT_S, check=True).stdout
     except (OSError, subprocess.SubprocessError) as error:
@@ -160,6 +161,7 @@ def _nft_rules(text: str, statements: list[Any]) -> Iterator[Rule]:
 
 
 def _nft_matches(left: Any, operator: str, right: Any) -> Iterator[Match]:
+    """Yields the match of an nft comparison, after the family or protocol match that it implies."""
     kind, body = _tagged(left)
     field = UNKNOWN
     if kind in ("meta", "ct"):
@@ -187,6 +189,7 @@ def _tagged(value: object) -> tuple[str, Any]:
 
 
 def _nft_values(value: object) -> Iterator[str]:
+    """Yields each value of an nft operand as text, and UNKNOWN for named sets and other forms."""
     match value:
         case {"set": [*items]} | [*items]:
             for item in items:

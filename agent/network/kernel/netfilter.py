@@ -109,4 +109,5 @@ def rules_with(comment: str, chain: Chain) -> list[int]:
 
 
 def header(family: int) -> bytes:
+    """Returns the four-byte `nfgenmsg` header for the address family."""
     return struct.pack("=BBH", family, 0, 0)

@@ -78,6 +78,7 @@ class Netlink:
     """Connects to the kernel's routing tables, for one thread at a time. Errors are OSError with the kernel's errno."""
 
     def __init__(self) -> None:
+        """Opens and binds an rtnetlink socket in the current network namespace."""
         self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE)
         self._socket.bind((0, 0))
         self._sequence = 0
@@ -283,6 +284,7 @@ def _watch(groups: int) -> asyncio.Event:
         return changed
 
     def read() -> None:
+        """Discards one pending kernel notification, and sets the `changed` event."""
         with contextlib.suppress(OSError):  # a buffer overflow also signals a change
             events.recv(_BUFFER)
         changed.set()
@@ -336,6 +338,7 @@ def attribute(kind: int, value: bytes) -> bytes:
 
 
 def attributes(data: bytes) -> dict[int, bytes]:
+    """Parses netlink attributes into their values by type; of a repeated type, the last one wins."""
     found, position = {}, 0
     while position + 4 <= len(data):
         length, kind = struct.unpack_from("=HH", data, position)

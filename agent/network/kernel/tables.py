@@ -61,5 +61,6 @@ def _changes(before: Table, after: Table) -> Iterator[str]:
 
 
 def _elements(verb: str, where: str, elements: Iterable[str]) -> Iterator[str]:
+    """Yields one nft command that applies the verb to all the elements, or nothing if there are none."""
     if listed := ", ".join(sorted(elements)):
         yield f"{verb} element {where} {{ {listed} }}"

@@ -67,6 +67,7 @@ class Holder:
         isolation: Isolation,
         assignment: Callable[[str], Assignment | None],
     ) -> None:
+        """Opens the kernel's packet queue, and starts reading it on the running event loop."""
         self._gate, self._catalogue, self._isolation, self._assignment = gate, catalogue, isolation, assignment
         self._queue = PacketQueue(isolation.bridge, length=2 * WAITING_MAX)
         self._written: list[Table] | None = None
@@ -109,6 +110,7 @@ class Holder:
         self._written = wanted
 
     def _table(self, family: Family) -> Table:
+        """Builds the table that sends SYNs for the held addresses and node ports to an empty `hold` chain."""
         chains = {
             "incoming": ("tcp flags & (syn | ack) == syn jump attempts",),
             "attempts": (f"{family.name} daddr @services goto hold", "tcp dport @ports fib daddr type local goto hold"),

@@ -48,6 +48,7 @@ class NodeSleep:
         ask: Callable[[WakeRequest], None] = lambda _: None,
         assignment: Callable[[str], Assignment | None] = lambda _: None,
     ) -> None:
+        """Creates the gate, which follows the catalog's services directly if there is no isolation."""
         self.assignment = assignment
         self.gate = Gate(ask)
         self._node_id, self._catalogue, self._isolation = node_id, catalogue, isolation
@@ -134,6 +135,7 @@ class NodeSleep:
         return max(0, round((now_s - max(activity.active_at_s for activity in asked)) * 1000))
 
     def last_clients(self, asked: TrafficOpen) -> Iterator[RecentClient]:
+        """Yields the most recent client of each requested replica that is watched and has had one."""
         for activity in filter(None, map(self._watched.get, asked.replica_ids)):
             if activity.last is not None:
                 address, port, at_s = activity.last

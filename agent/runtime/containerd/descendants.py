@@ -51,6 +51,7 @@ def kill_session(leader: int, *, container_id: str, first: int = 0) -> None:
 
 
 def _kill(pids: Iterable[int]) -> None:
+    """Sends SIGKILL to each process, and ignores those that are gone or may not be signaled."""
     for pid in pids:
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.kill(pid, signal.SIGKILL)
@@ -65,6 +66,7 @@ def _family(processes: Mapping[int, _Process], sessions: set[int]) -> dict[int, 
 
 
 def _processes() -> dict[int, _Process]:
+    """Returns the parent, session and zombie state of every process in /proc, by pid."""
     found = {}
     for name in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(OSError, ValueError):  # the process exited meanwhile

@@ -96,11 +96,13 @@ class ContainerdExec:
         return self._output.chunks()
 
     async def write_stdin(self, data: bytes) -> None:
+        """Writes to the process's stdin, and drops the data if there is none or the process closed it."""
         if self._stdin is not None:
             with contextlib.suppress(BrokenPipeError):  # the process closed stdin; its exit code reports any failure
                 await self._stdin.write(data)
 
     async def close_stdin(self) -> None:
+        """Finishes writing to stdin, and asks containerd to close it; does nothing without a stdin."""
         if self._stdin is None:
             return
         await self._stdin.finish()
@@ -109,6 +111,7 @@ class ContainerdExec:
             await self._client.call(self._client.tasks.CloseIO, request)
 
     async def resize(self, *, columns: int, rows: int) -> None:
+        """Resizes the terminal, and does nothing if there is none or the process is gone."""
         if not self._terminal:
             return
         request = tasks_pb2.ResizePtyRequest(
@@ -118,6 +121,7 @@ class ContainerdExec:
             await self._client.call(self._client.tasks.ResizePty, request)
 
     async def signal(self, number: int) -> None:
+        """Sends the signal to the exec's own process only, and ignores one that is gone."""
         request = tasks_pb2.KillRequest(container_id=self._container_id, exec_id=self._id, signal=number)
         with contextlib.suppress(NotFound):
             await self._client.call(self._client.tasks.Kill, request)
@@ -144,6 +148,7 @@ class ContainerdExec:
                 self._close_streams()
 
     async def _kill(self) -> None:
+        """Sends SIGKILL to the exec's process, after killing its descendants if that is enabled."""
         try:
             if self._kills_descendants:
                 await self._kill_descendants()
@@ -151,6 +156,7 @@ class ContainerdExec:
             await self.signal(signal.SIGKILL)
 
     async def _kill_descendants(self) -> None:
+        """Kills the processes of the exec's session, unless it is gone or runs in a virtual machine."""
         try:
             leader, first = self._pid or await self._pid_of(self._id), await self._pid_of("")
         except NotFound:
@@ -160,6 +166,7 @@ class ContainerdExec:
             await asyncio.to_thread(descendants.kill_session, leader, container_id=self._container_id, first=first)
 
     async def _pid_of(self, exec_id: str) -> int:
+        """Returns the host pid of an exec, or of the container's first process if the id is empty."""
         request = tasks_pb2.GetRequest(container_id=self._container_id, exec_id=exec_id)
         return int((await self._client.call(self._client.tasks.Get, request)).process.pid)
 
@@ -281,6 +288,7 @@ class ContainerdExec:
             self._full_spec.unlink(missing_ok=True)
 
     def _close_streams(self) -> None:
+        """Closes the exec's FIFOs, and removes their directory and the stored spec."""
         self._forget_full_spec()
         for _, reader in self._outputs:
             reader.close()

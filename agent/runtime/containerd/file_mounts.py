@@ -105,6 +105,7 @@ class FileMounts:
             raise _write_error(volume, error) from None
 
     def _files_of(self, volume: Volume) -> Files:
+        """Returns the volume's files, computed once and cached; raises if its secret is unavailable."""
         if volume.name not in self._files:
             secrets = (
                 self._storage.secret_values(self._sandbox.replica_id, volume.name) if secret_sources(volume) else {}

@@ -70,6 +70,7 @@ def own_capabilities() -> tuple[str, ...]:
 
 
 def memory_bytes() -> int:
+    """Returns the device's total physical memory."""
     return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
 
 
@@ -213,11 +214,13 @@ def _unless(name: str, why_not: str, detail: str) -> Feature:
 
 
 def _why_no_snapshots() -> str:
+    """Returns which Python package volume snapshots lack, or "" if all are installed."""
     absent = [name for name in ("blake3", "pyfastcdc", "xxhash") if importlib.util.find_spec(name) is None]
     return f"the Python package {absent[0]} is not installed" if absent else ""
 
 
 def _why_no_local_snapshots() -> str:
+    """Returns why this device cannot take snapshots, for lack of memory or a package, or ""."""
     memory_mib = memory_bytes() // 2**20
     if memory_mib < _LOCAL_SNAPSHOTS_MIB_MIN:
         return f"it has {memory_mib}Mi of memory, and needs {_LOCAL_SNAPSHOTS_MIB_MIN}Mi to take them beside its apps"

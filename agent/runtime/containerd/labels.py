@@ -94,6 +94,7 @@ def check_replica_id(replica_id: str) -> str:
 
 
 def sandbox_id(replica_id: str) -> str:
+    """Returns the id of the containerd record that stands for the replica's sandbox."""
     return _identifier(replica_id, readable="." not in replica_id)
 
 
@@ -149,6 +150,7 @@ def health_check_labels(check: HealthCheck | None) -> dict[str, str]:
 
 
 def _read_health_check(labels: Mapping[str, str]) -> HealthCheck | None:
+    """Returns the health check that is split over numbered labels, or None if there is none."""
     parts: list[str] = []
     while part := labels.get(f"{_HEALTH_CHECK}{len(parts)}"):
         parts.append(part)
@@ -202,6 +204,7 @@ def _read_egress(text: str) -> Egress:
 
 
 def read_exit(labels: Mapping[str, str]) -> Exit | None:
+    """Returns the exit that the labels record, or None if they have no exit code."""
     if _EXIT_CODE not in labels:
         return None
     return Exit(_integer(labels, _EXIT_CODE), _integer(labels, _FINISHED_AT_MS), labels.get(_OOM_KILLED) == "true")

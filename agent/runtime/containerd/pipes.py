@@ -23,6 +23,7 @@ class FifoReader:
     """Implements the agent's end of a process's stdout or stderr."""
 
     def __init__(self, path: Path) -> None:
+        """Creates the FIFO and opens it, with a dummy writer that prevents an early end of file."""
         os.mkfifo(path, 0o600)
         self._path = path
         self._reader = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
@@ -62,6 +63,7 @@ class FifoWriter:
     """
 
     def __init__(self, path: Path) -> None:
+        """Creates the FIFO and opens it, with a dummy reader that lets it open before the process does."""
         os.mkfifo(path, 0o600)
         self._path = path
         self._dummy = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
@@ -94,6 +96,7 @@ class FifoWriter:
         self._expects_reader = False
 
     async def _wait_for_reader(self) -> None:
+        """Polls until the FIFO has had a reader or is closed."""
         # The kernel has no event for a new reader; it reports POLLERR while there is none.
         while self._expects_reader and self._writer >= 0:
             poll = select.poll()

@@ -277,6 +277,7 @@ class Planner:
         return {CONTAINER_PATH: directory}
 
     def facts(self, sandbox: Sandbox) -> ReplicaFacts:
+        """Returns the replica's facts, with the node's address if it uses the host's network."""
         node, known = self.node(), self.sandboxes[sandbox.replica_id]
         return sources.facts_of(sandbox, node, address=(known.host_network and node.address) or known.address)
 
@@ -327,6 +328,7 @@ class Planner:
         return await asyncio.to_thread(host_paths.pin, sandbox, container, self.host_access.of(sandbox), self.sub_paths)
 
     async def _with_devices(self, plan: Plan, sandbox: Sandbox, container: Container) -> Plan:
+        """Returns the plan with the container's devices and GPUs, and an AppArmor profile for them."""
         cdi_dirs = [Path(directory) for directory in self.config.cdi_dirs]
         edited = await asyncio.to_thread(
             with_devices,

@@ -234,6 +234,7 @@ class ContainerdRuntime:
         )
 
     async def close(self) -> None:
+        """Closes the connection to containerd and its listeners, and leaves the containers running."""
         connection, self._connection = self._connection, None
         await cancel_all(self._listeners)
         self._close_fifos()
@@ -243,6 +244,7 @@ class ContainerdRuntime:
             await self._sandboxes.close()
 
     def _close_fifos(self) -> None:
+        """Closes the abandoned FIFOs that the runtime holds, if there are any."""
         if self._abandoned is not None:
             self._abandoned.close()
 
@@ -270,6 +272,7 @@ class ContainerdRuntime:
         return RuntimeInfo(self.name, answer.version, True), features
 
     async def list(self) -> Sequence[SandboxView]:
+        """Returns every known sandbox with the current state of its containers, sorted by replica id."""
         client = self._client
         records = await list_records(client)
         tasks = await client.call(client.tasks.List, tasks_pb2.ListTasksRequest())
@@ -285,6 +288,7 @@ class ContainerdRuntime:
         return [self._sandboxes[replica].view(found[replica]) for replica in sorted(self._sandboxes)]
 
     async def ensure_sandbox(self, sandbox: Sandbox) -> SandboxView:
+        """Creates the replica's sandbox or repairs the existing one, and returns it with its containers."""
         client = self._client
         replica = labels.check_replica_id(sandbox.replica_id)
         with tracing.span(tracer, "runtime.ensure_sandbox"):
@@ -297,6 +301,7 @@ class ContainerdRuntime:
                 return known.view(await self._containers.of(replica))
 
     async def remove_sandbox(self, replica_id: str) -> None:
+        """Removes the replica's containers, storage and sandbox, and does nothing for an unknown replica."""
         client = self._client
         async with self._lock(replica_id):
             if replica_id not in self._sandboxes:
@@ -313,6 +318,7 @@ class ContainerdRuntime:
             await self._sandboxes.remove(self._tasks, replica_id)
 
     async def processes(self, replica_id: str) -> Sequence[int]:
+        """Returns the pids at the roots of the process trees of the replica's running containers."""
         pids = [view.pid for view in await self._containers.of(replica_id) if view.pid]
         return [root for pid in pids for root in process_trees.container_roots(pid)]
 
@@ -340,6 +346,7 @@ class ContainerdRuntime:
                         await self._planner.mounter.started(replica, container)
 
     async def update_files(self, sandbox: Sandbox) -> None:
+        """Updates the replica's outdated mounted files, unless another operation holds its lock."""
         lock = self._lock(sandbox.replica_id)
         # A slow start must not delay the files of other replicas; a busy replica waits for the next call.
         if self._planner.outdated(sandbox) and not lock.locked():
@@ -347,6 +354,7 @@ class ContainerdRuntime:
                 await self._planner.update_files(sandbox)
 
     async def stop_container(self, replica_id: str, container: str, *, grace_ms: int) -> None:
+        """Stops a running container with its stop signal and grace period, and keeps its record."""
         record = await self._containers.record(replica_id, container)
         task = await self._tasks.process(record.id)
         if task is None or task.status == process_pb2.STOPPED:
@@ -398,6 +406,7 @@ class ContainerdRuntime:
         return replace(found, memory_bytes=await asyncio.to_thread(stats.resident_bytes, cgroup))
 
     async def disk_use(self, replica_id: str) -> Sequence[DiskUse]:
+        """Measures the replica's storage directory and the writable layers of its containers."""
         layers = [await self._tasks.layer(record) for record in await list_records(self._client, replica_id)]
         return await asyncio.to_thread(measure, [self._storage.directory(replica_id), *filter(None, layers)])
 
@@ -414,6 +423,7 @@ class ContainerdRuntime:
         return files.access(record, task.pid)
 
     async def step_directory(self, sandbox: Sandbox) -> StepDirectory:
+        """Prepares the replica's step volume, and returns its paths on the host and in the container."""
         async with self._lock(sandbox.replica_id):
             if (known := self._sandboxes.get(sandbox.replica_id)) is None:
                 raise NotFound(f"replica {sandbox.replica_id} has no sandbox on this node")
@@ -421,6 +431,7 @@ class ContainerdRuntime:
         return StepDirectory(path, step_variables.MOUNT_PATH)
 
     async def events(self) -> AsyncIterator[RuntimeEvent]:
+        """Yields containerd's events for known containers, and records out-of-memory kills."""
         async for container_id, kind in subscribe(self._client, self._listeners):
             if kind == "oom":
                 self._containers.ran_out_of_memory(container_id)
@@ -480,6 +491,7 @@ class ContainerdRuntime:
     async def prune_images(
         self, keep: frozenset[str], *, unused_for_ms: int, enough: Callable[[], bool] | None = None
     ) -> Sequence[Image]:
+        """Removes and returns the images unused for this long, except those kept or used by a container."""
         used = frozenset(record.image for record in await list_records(self._client) if record.image)
         used_before_ms = self._clock.now_ms() - unused_for_ms
         return await self._images.prune(keep | used, used_before_ms=used_before_ms, enough=enough)

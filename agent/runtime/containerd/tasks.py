@@ -290,6 +290,7 @@ class Tasks:
             await self.remove(container_id)
 
     async def _signal(self, container_id: str, number: int, *, everyone: bool) -> None:
+        """Signals the container's first process or all of them, and ignores a container that has ended."""
         request = tasks_pb2.KillRequest(container_id=container_id, signal=number, all=everyone)
         try:
             await self._client.call(self._client.tasks.Kill, request)

@@ -48,6 +48,7 @@ class Filter(ctypes.Structure):
 
 
 def _checked(result: int) -> int:
+    """Returns a C call's result, or raises OSError with errno if it is negative."""
     if result < 0:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     return result

@@ -149,6 +149,7 @@ class Cgroups:
         return Bounds()
 
     def _limit_cpu(self, path: Path, request_millis: int, limit_millis: int) -> None:
+        """Writes the cgroup's CPU weight from the request and its quota from the limit, each unless 0."""
         quota_us = max(_QUOTA_US_MIN, limit_millis * _PERIOD_US // 1000)
         shares = min(262_144, max(2, request_millis * 1024 // 1000))
         if "cpu" in self.unified:
@@ -164,6 +165,7 @@ class Cgroups:
                 _write(path / "cpu.cfs_quota_us", quota_us)
 
     def _limit_memory(self, path: Path, limit_bytes: int) -> None:
+        """Writes the cgroup's memory limit without swap; on v2, an OOM kill ends all of its processes."""
         if "memory" in self.unified:
             _write(path / "memory.max", limit_bytes)
             _write(path / "memory.oom.group", 1)

@@ -230,6 +230,7 @@ def user_of(context: SecurityContext, confinement: Confinement, *, own: int | No
 
 
 def _rlimits(container: Container, confinement: Confinement, uid: int) -> list[str]:
+    """Returns `resource:limit` for cores and files, and for memory and pids if no cgroup limits them."""
     limits = container.resources.limits
     found = [f"{resource.RLIMIT_CORE}:0", f"{resource.RLIMIT_NOFILE}:{_FILES_MAX}"]
     if limits.memory_bytes and "memory" in confinement.cgroups.missing:
@@ -242,6 +243,7 @@ def _rlimits(container: Container, confinement: Confinement, uid: int) -> list[s
 
 
 def _environment(container: Container, *, home: str, address: str, proxy: Mapping[str, str]) -> list[str]:
+    """Returns `NAME=value` for the default and proxy variables, overridden by the container's own."""
     path = f"{_TERMUX_BIN}:{_PATH}" if Path(_TERMUX_BIN).is_dir() else _PATH
     own = {"PATH": path, "HOME": home, "TMPDIR": home, "CLOUDLESS_ADDRESS": address, **proxy}
     asked = variables.values_of(container, {**variables.NO_PROXY, **proxy})

@@ -45,6 +45,7 @@ class EventHub:
         return self._iterate(listener)
 
     async def _iterate(self, listener: _Listener) -> AsyncIterator[RuntimeEvent]:
+        """Yields the listener's pending events until it is closed, and then unregisters it."""
         try:
             while True:
                 while listener.pending:

@@ -51,6 +51,7 @@ class _Terminal:
                 return b""
 
     async def write(self, data: bytes) -> None:
+        """Writes all of the data to the terminal, and silently gives up on an error."""
         view = memoryview(data)
         while view:
             try:
@@ -89,6 +90,7 @@ class ProcessExec:
         return self._output.chunks()
 
     async def write_stdin(self, data: bytes) -> None:
+        """Writes to the terminal or the stdin pipe, and ignores a process that no longer reads."""
         if self._terminal:
             await self._terminal.write(data)
         elif self._process.stdin:
@@ -97,6 +99,7 @@ class ProcessExec:
                 await self._process.stdin.drain()
 
     async def close_stdin(self) -> None:
+        """Closes the stdin pipe, or sends Ctrl-D if the process has a terminal."""
         if self._terminal:
             await self._terminal.write(b"\x04")  # Ctrl-D: a terminal's only end of file
         elif self._process.stdin:
@@ -119,6 +122,7 @@ class ProcessExec:
         self.kill(number)
 
     async def wait(self) -> int:
+        """Waits for the process, and returns its exit code, or 128 plus the signal that killed it."""
         code = await self._process.wait()
         return 128 - code if code < 0 else code
 

@@ -63,6 +63,7 @@ def _reachable(pid: int) -> bool:
 
 
 def main(record_fd: int, error_fd: int) -> None:
+    """Runs the record's program, kills the processes that it leaves, and exits with its status."""
     _signal.pthread_sigmask(_signal.SIG_BLOCK, _signal.valid_signals())  # those for the group are the program's
     os.set_inheritable(error_fd, False)
     with open(record_fd, "rb") as file:

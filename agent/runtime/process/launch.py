@@ -52,6 +52,7 @@ def _check(stage: str, result: int, text: str) -> int:
 
 
 def _prctl(option: int, *arguments: int) -> int:
+    """Calls prctl(2) with the arguments padded by zeros, and returns the result without checking it."""
     padded = [ctypes.c_ulong(value) for value in (*arguments, 0, 0, 0, 0)[:4]]
     return int(_libc.prctl(option, *padded))
 
@@ -267,6 +268,7 @@ def _run_with_broker(record: Record, *, parent: int, error_fd: int) -> None:
 
 
 def main() -> None:
+    """Reads the launch record from a descriptor, starts a session, and runs the program confined."""
     record_fd, error_fd, parent = map(int, sys.argv[1:4])
     with open(record_fd, "rb") as file:
         record = decode(file.read())

@@ -149,6 +149,7 @@ PROBES: dict[str, Callable[[], tuple[int, str]]] = {
 
 
 def _run_probe_in_child(name: str) -> tuple[bool, str]:
+    """Runs the probe in a forked child, and returns whether it succeeded and its detail."""
     read_end, write_end = os.pipe()
     child = os.fork()
     if child == 0:
@@ -169,6 +170,7 @@ def _run_probe_in_child(name: str) -> tuple[bool, str]:
 
 
 def main() -> None:
+    """Prints one line for each probe: its name, 1 or 0, and its detail."""
     for name in PROBES:
         available, detail = _run_probe_in_child(name)
         sys.stdout.write(f"{name} {int(available)} {detail}\n")

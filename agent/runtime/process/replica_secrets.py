@@ -165,6 +165,7 @@ def _values_file(folder: ReplicaDirectory, container: str) -> Path | None:
 
 
 def _read_values(path: Path) -> dict[str, bytes]:
+    """Returns the secret values in the record file by slot, or nothing if there is no record."""
     stored = json.loads(records.one(records.read(path) or {}, "values", "{}"))
     return {slot: bytes.fromhex(value) for slot, value in stored.items()}
 

@@ -135,6 +135,7 @@ class ProcessRuntime:
             self._watches.guard_memory()
 
     async def _detect(self) -> confine.Confinement:
+        """Probes the kernel, prepares the cgroups, and returns the confinement that this device offers."""
         probes = await asyncio.to_thread(findings.run)
         cgroups = Cgroups.prepare(self._cgroup_prefix, root=self._root)
         arch = _ARCHITECTURES.get(platform.machine(), platform.machine())
@@ -143,6 +144,7 @@ class ProcessRuntime:
         return confine.Confinement(root, arch, probes, cgroups, own_users)
 
     async def close(self) -> None:
+        """Closes the event hub, the watches and all exec sessions, and leaves the replicas running."""
         self._hub.close()
         await self._watches.close()
         for sessions in list(self._sessions.values()):
@@ -192,6 +194,7 @@ class ProcessRuntime:
         return folder
 
     def _attempt(self, replica_id: str, container: str) -> state.Attempt:
+        """Returns the container's current attempt, or raises NotFound if it has none."""
         attempt = self._watches.settled(self._folder(replica_id), container)
         if attempt is None:
             raise NotFound(f"replica {replica_id} has no container {container} on this node")
@@ -213,6 +216,7 @@ class ProcessRuntime:
         return [self._view(folder) for folder in state.replicas(self._directory)]
 
     async def ensure_sandbox(self, sandbox: Sandbox) -> SandboxView:
+        """Creates the replica's directory with its user and address if it is missing, and returns its view."""
         confinement = self._ready()
         folder = state.ReplicaDirectory(self._directory, sandbox.replica_id)
         async with self._lock(sandbox.replica_id):
@@ -233,6 +237,7 @@ class ProcessRuntime:
         return self._address
 
     async def remove_sandbox(self, replica_id: str) -> None:
+        """Kills the replica's containers, and removes their cgroups, its files, secrets and user."""
         confinement = self._ready()
         async with self._lock(replica_id):
             folder = state.ReplicaDirectory(self._directory, replica_id)
@@ -251,6 +256,7 @@ class ProcessRuntime:
             self._users.release(replica_id)
 
     async def start_container(self, sandbox: Sandbox, container: Container, *, attempt: int) -> ContainerView:
+        """Launches the container, unless it runs or has had this attempt, and returns its view."""
         replica_id = sandbox.replica_id
         async with self._lock(replica_id):
             folder = self._folder(replica_id)
@@ -371,6 +377,7 @@ class ProcessRuntime:
         return self._ready().private_tmp
 
     async def _fetch_secrets(self, sandbox: Sandbox, container: Container) -> None:
+        """Fetches the container's secrets if that is needed, and stores them under the replica's lock."""
         folder = state.ReplicaDirectory(self._directory, sandbox.replica_id)
         if (fetched := await self._secrets.fetch(sandbox, container, folder)) is not None:
             async with self._lock(sandbox.replica_id):
@@ -438,6 +445,7 @@ class ProcessRuntime:
         await self._stop(replica_id, container, grace_ms=grace_ms, first=first)
 
     async def _stop(self, replica_id: str, container: str, *, grace_ms: int, first: int) -> None:
+        """Stops the container's current attempt, starting with the signal `first`; raises if it has none."""
         attempt = self._attempt(replica_id, container)
         await self._watches.stop((replica_id, container), attempt, grace_ms=grace_ms, first=first)
 
@@ -479,6 +487,7 @@ class ProcessRuntime:
             session.kill()
 
     async def stats(self, replica_id: str, container: str) -> ContainerStats:
+        """Returns the container's CPU, memory and pids from its cgroup, or else from its process tree."""
         attempt = self._running(replica_id, container)
         usage = self._ready().cgroups.usage(group_of(replica_id, container))
         if usage.cpu_usage_us is not None and usage.memory_bytes is not None and usage.pids is not None:
@@ -491,6 +500,7 @@ class ProcessRuntime:
         )
 
     async def update_files(self, sandbox: Sandbox) -> None:
+        """Refreshes the replica's stale file volumes and account, unless another operation holds its lock."""
         lock = self._lock(sandbox.replica_id)
         wanted = (sandbox.config_maps, sandbox.labels)
         stale = self._file_sources.get(sandbox.replica_id) != wanted
@@ -502,11 +512,13 @@ class ProcessRuntime:
                     await self._prepare_account(sandbox, folder)
 
     def _update_volumes(self, sandbox: Sandbox, folder: state.ReplicaDirectory) -> None:
+        """Updates the file mounts of each container that has been started and is not a module."""
         for container in all_containers(sandbox.spec):
             if container.volume_mounts and not container.module and folder.attempt(container.name):
                 self._file_mounts(sandbox, container, folder).update()
 
     async def disk_use(self, replica_id: str) -> Sequence[DiskUse]:
+        """Measures each entry of the replica's directory, except for its logs."""
         parts = await asyncio.to_thread(lambda: list(self._folder(replica_id).path.iterdir()))
         return await asyncio.to_thread(measure, [part for part in parts if part.name != "logs"])
 

@@ -92,6 +92,7 @@ def _children() -> list[int]:
 
 
 def _cgroup_members(record: Record) -> list[int]:
+    """Returns the sorted pids in all of the record's cgroups, and skips those that cannot be read."""
     found: set[int] = set()
     for path in record.get("cgroup", []):
         try:
@@ -153,6 +154,7 @@ def _become_subreaper() -> None:
 
 
 def main() -> None:
+    """Detaches, runs the attempt's program with its output in the log, and writes its status and exit."""
     folder, attempt, lock = sys.argv[1:4]
     os.set_inheritable(int(lock), False)
     base = f"{folder}/{attempt}"

@@ -66,6 +66,7 @@ class Attempt:
         return records.read(self.file("spec")) or {}
 
     def view(self, replica_id: str) -> ContainerView:
+        """Returns the attempt's view, with the image's digests, volumes and health check under proot."""
         view = self._view(replica_id)
         if "guest_pid" not in self.status:
             return view
@@ -81,6 +82,7 @@ class Attempt:
         )
 
     def _view(self, replica_id: str) -> ContainerView:
+        """Returns the attempt's running or exited state, without the details of an image."""
         started_at_ms = records.number(self.status, "started_at_ms")
         if self.exit is None:
             pid = self.guest.pid
@@ -197,6 +199,7 @@ class ReplicaDirectory:
                 path.unlink(missing_ok=True)
 
     def remove(self) -> None:
+        """Renames the replica's directory to a trash name and deletes it; a missing one is ignored."""
         trash = trash_in(self.path.parent)
         with contextlib.suppress(FileNotFoundError):
             self.path.rename(trash)
@@ -214,6 +217,7 @@ def _volumes(spec: records.Record, key: str) -> Iterator[ReplicaVolume]:
 
 
 def _port(text: str) -> PortBinding:
+    """Parses `number:protocol:name` into a binding whose host and container ports are the same."""
     number, protocol, name = text.split(":", 2)
     return PortBinding(name, int(number), int(number), Protocol(protocol))
 

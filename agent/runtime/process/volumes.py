@@ -40,6 +40,7 @@ class _Trees:
         return self.in_memory / "trees" / use
 
     def secret_values(self, replica_id: str, name: str) -> dict[str, bytes]:
+        """Returns the stored secret values of one volume by key; `replica_id` is ignored."""
         prefix = replica_secrets.volume_prefix(name)
         return {slot.removeprefix(prefix): value for slot, value in self.secrets.items() if slot.startswith(prefix)}
 

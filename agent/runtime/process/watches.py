@@ -60,6 +60,7 @@ class ExitWatcher:
             self._guard = asyncio.create_task(self._guard_memory())
 
     async def close(self) -> None:
+        """Cancels the watches and the memory guard, and leaves the containers running."""
         tasks = [watch.task for watch in self._watches.values() if watch.task]
         if self._guard:
             tasks.append(self._guard)
@@ -164,6 +165,7 @@ class ExitWatcher:
                     log.warning("container.not_measured", replica=key[0], container=key[1], cause=str(error))
 
     def _enforce_memory_limit(self, replica_id: str, container: str) -> None:
+        """Kills a running container and marks it as out of memory, if its processes exceed its limit."""
         attempt = state.ReplicaDirectory(self.directory, replica_id).attempt(container)
         if attempt is None or attempt.exit is not None:
             return

@@ -79,6 +79,7 @@ def _create(path: Path, *, seed: Path | None, mode: int) -> None:
 
 
 def device_files() -> dict[str, Path]:
+    """Returns the device's paths that every container sees and that exist, each mapped to itself."""
     return {path: Path(path) for path in _OF_THE_DEVICE if os.path.exists(path)}
 
 

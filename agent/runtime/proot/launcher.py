@@ -145,6 +145,7 @@ def find(directory: Path) -> Launcher:
 
 
 def _can_link(file: Path) -> bool:
+    """Returns whether hard links are permitted, by creating and removing one beside the file."""
     link = file.with_suffix(".link")
     link.unlink(missing_ok=True)
     try:
@@ -162,6 +163,7 @@ def _emulating_links(program: str, directory: Path) -> tuple[str, ...]:
 
 
 def _output(command: Sequence[str], directory: Path) -> str:
+    """Runs the command in the directory with only PROOT_TMP_DIR set, and returns its output or raises."""
     environment = {"PROOT_TMP_DIR": str(directory)}
     options = {"capture_output": True, "timeout": _TIMEOUT_S, "env": environment, "cwd": directory}
     return str(subprocess.run(command, check=True, text=True, **options).stdout)  # type: ignore[call-overload]

@@ -63,10 +63,12 @@ class ProotRuntime(ProcessRuntime):
         self._unpacked: dict[tuple[str, str], Unpacked] = {}  # for the next start, by (replica, container)
 
     async def start(self) -> None:
+        """Starts the process runtime, and then opens the image store."""
         await super().start()
         await self._images.open()
 
     async def close(self) -> None:
+        """Closes the image store and the process runtime, and leaves the replicas running."""
         await self._images.close()
         await super().close()
 
@@ -106,6 +108,7 @@ class ProotRuntime(ProcessRuntime):
             raise FailedPrecondition(f"proot cannot provide {what}", reason="FeatureMissing")
 
     async def remove_sandbox(self, replica_id: str) -> None:
+        """Deletes the replica's unpacked but unused images, and then removes its sandbox."""
         for key in [key for key in self._unpacked if key[0] == replica_id]:
             await asyncio.to_thread(state.delete, self._unpacked.pop(key).root)
         await super().remove_sandbox(replica_id)
@@ -127,6 +130,7 @@ class ProotRuntime(ProcessRuntime):
         return note
 
     async def start_container(self, sandbox: Sandbox, container: Container, *, attempt: int) -> ContainerView:
+        """Unpacks the image if needed, starts the container, and deletes an unpacked copy that is unused."""
         key = (sandbox.replica_id, container.name)
         present = self._watches.settled(self._folder(sandbox.replica_id), container.name)
         if key not in self._unpacked and not (present and (present.exit is None or present.number >= attempt)):
@@ -232,6 +236,7 @@ class ProotRuntime(ProcessRuntime):
         *,
         home: str,
     ) -> list[str]:
+        """Returns `NAME=value` for the defaults, overridden by the image's, replica's and container's own."""
         stated = config.get("Env")
         of_image = [entry for entry in stated if isinstance(entry, str)] if isinstance(stated, list) else []
         found = {"PATH": oci.DEFAULT_PATH, "HOME": home, "HOSTNAME": hostname(sandbox)}
@@ -248,6 +253,7 @@ class ProotRuntime(ProcessRuntime):
         )
 
     async def step_directory(self, sandbox: Sandbox) -> StepDirectory:
+        """Creates the replica's step directory, and returns its paths on the host and in the container."""
         path = guest.volume_of(self._folder(sandbox.replica_id), step_jobs.VOLUME)
         path.mkdir(exist_ok=True)
         return StepDirectory(path, step_variables.MOUNT_PATH)
@@ -284,6 +290,7 @@ class ProotRuntime(ProcessRuntime):
     async def prune_images(
         self, keep: frozenset[str], *, unused_for_ms: int, enough: Callable[[], bool] | None = None
     ) -> Sequence[Image]:
+        """Removes and returns the images unused for this long, except those kept or used by a container."""
         attempts = (folder.attempt(name) for folder in state.replicas(self._directory) for name in folder.containers())
         used = {records.one(attempt.spec(), "image") for attempt in attempts if attempt is not None}
         return await self._images.store.prune(keep | used, unused_for_ms=unused_for_ms, enough=enough)
@@ -333,6 +340,7 @@ def _about(image: Unpacked, container: Container) -> dict[str, str | int]:
 
 
 def _why_no_ports(confinement: confine.Confinement) -> str:
+    """Returns why a replica cannot listen on ports safely here, or "" if the broker is available."""
     if confinement.brokered:
         return ""
     cause = "the agent runs under proot" if confinement.has("proot") else confinement.probes["broker"].detail

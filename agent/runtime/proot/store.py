@@ -152,10 +152,12 @@ class ImageStore:
         return Origin(found[1].origin) if (found := self.find(reference)) else Origin.UNKNOWN
 
     async def move_tag(self, tag: str, *, to: str) -> None:
+        """Points the tag at the image stored as `to`, and does nothing if either is missing."""
         if (old := self.find(tag)) and (new := self.find(to)):
             await self.name({old[0]: dataclasses.replace(new[1], origin=Origin.PULLED)})
 
     async def signatures(self, digest: str) -> Sequence[Signed]:
+        """Returns the stored signatures of the digest, or none if their file is missing or malformed."""
         try:
             return decode(await asyncio.to_thread(self._signatures(digest).read_bytes))
         except (FileNotFoundError, BadDocument):
@@ -219,6 +221,7 @@ class ImageStore:
                     path.unlink()
 
     async def _save(self) -> None:
+        """Writes the index of all images to `index.json`, one write at a time."""
         async with self._saving:
             index = {
                 "format": FORMAT,

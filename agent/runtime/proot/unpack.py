@@ -130,6 +130,7 @@ class _Hashed:
 class _Header(tarfile.TarInfo):
     @classmethod
     def frombuf(cls, buf: bytes | bytearray, encoding: str, errors: str) -> _Header:
+        """Parses a tar header, and raises ValueError for a negative size or an oversized extended header."""
         header = super().frombuf(buf, encoding, errors)
         if header.size < 0 or (header.type in _EXTENDED and header.size > _HEADER_BYTES_MAX):
             raise ValueError(f"a header has a bad size; the limit is {_HEADER_BYTES_MAX >> 20} MiB")
@@ -138,6 +139,7 @@ class _Header(tarfile.TarInfo):
 
 @contextmanager
 def _open_decompressed(path: Path) -> Iterator[Any]:
+    """Yields a reader of the file that decompresses gzip or zstd, as the magic number requires."""
     with path.open("rb") as file:
         magic = file.peek(4)[:4]
         if magic.startswith(b"\x1f\x8b"):
@@ -214,6 +216,7 @@ class _Unpacker:
                 self._remove_lower(child, itself=True)
 
     def _create(self, archive: tarfile.TarFile, member: tarfile.TarInfo, path: Path) -> None:
+        """Creates the member at the path in place of any other entry; keeps a directory, and skips devices."""
         if member.isdir():
             if path.is_symlink() or not path.is_dir():
                 remove(path)

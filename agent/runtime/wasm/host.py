@@ -148,6 +148,7 @@ def _survive_traps() -> None:
 
 
 def main() -> None:
+    """Checks or runs the module, or probes the engine and prints its version, and exits the process."""
     options = _arguments()
     if options.what == "probe":
         from importlib import metadata

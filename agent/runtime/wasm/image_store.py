@@ -32,6 +32,7 @@ class ModuleStore:
         return (await asyncio.to_thread(self._modules.find, reference))[1].identity
 
     async def signatures(self, digest: str) -> Sequence[Signed]:
+        """Returns the stored signatures of the digest, or none if their file is missing or malformed."""
         try:
             return decode(await asyncio.to_thread(self._modules.signatures(digest).read_bytes))
         except (FileNotFoundError, BadDocument):

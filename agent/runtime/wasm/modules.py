@@ -69,6 +69,7 @@ class Modules:
         self._changing = threading.Lock()  # held from reading names.json to replacing it
 
     def all(self) -> Sequence[Image]:
+        """Returns each named module whose file exists as an Image, sorted by name."""
         return [
             Image(name, module.identity, path.stat().st_size, used_at_ms=module.used_at_ms)
             for name, module in sorted(self._read().items())
@@ -211,6 +212,7 @@ class Modules:
             return {}
 
     def _write(self, names: Mapping[str, Module]) -> None:
+        """Replaces the index file that maps names to modules."""
         write_private(
             self._names, json.dumps({name: asdict(module) for name, module in names.items()}, indent=1).encode()
         )

@@ -182,6 +182,7 @@ def _begun(path: Path, digest: str, size: int) -> tuple[Any, int]:
 
 
 def _append(path: Path, piece: bytes) -> None:
+    """Appends the bytes to the file, and raises ResourceExhausted on any write error."""
     try:
         with path.open("ab") as file:
             file.write(piece)
@@ -218,6 +219,7 @@ def unpack(layer: Path, into: Path) -> None:
 
 
 def _gunzip(packed: Path, into: Path) -> None:
+    """Decompresses a gzip file into another, and raises BadDocument if it is damaged or too large."""
     size = 0
     try:
         with gzip.open(packed) as source, into.open("wb") as out:

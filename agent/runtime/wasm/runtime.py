@@ -87,6 +87,7 @@ class WasmRuntime(ProcessRuntime):
         self._found: dict[tuple[str, str], tuple[Path, Module]] = {}  # the starting module, by (replica, container)
 
     async def start(self) -> None:
+        """Starts the runtime and its image manager, and drops old partial pulls; raises without wasmtime."""
         if why := _missing():
             raise FailedPrecondition(why, reason="FeatureMissing", remedy="pip install wasmtime")
         self._top.mkdir(mode=0o711, parents=True, exist_ok=True)
@@ -103,6 +104,7 @@ class WasmRuntime(ProcessRuntime):
             await asyncio.to_thread(self._modules.drop_partial, older_than_s=_PARTIAL_KEPT_S, now_s=time.time())
 
     async def close(self) -> None:
+        """Closes the image manager and the process runtime, and leaves the replicas running."""
         manager, self._manager = self._manager, None
         if manager is not None:
             await manager.close()
@@ -262,12 +264,14 @@ class WasmRuntime(ProcessRuntime):
         return ""
 
     async def pull_image(self, reference: str, *, tell: Callable[[str, str], None]) -> Image:
+        """Fetches the engine if it is missing, and then pulls the module."""
         await parts.OWN.ensure(WASM, tell=tell)
         return await self._images().pull(reference, tell=tell)
 
     async def prune_images(
         self, keep: frozenset[str], *, unused_for_ms: int, enough: Callable[[], bool] | None = None
     ) -> Sequence[Image]:
+        """Removes and returns the modules unused for this long, except those kept or being pulled."""
         pulling = self._manager.pulls.in_progress if self._manager is not None else frozenset()
         return await asyncio.to_thread(
             self._modules.prune,
@@ -278,6 +282,7 @@ class WasmRuntime(ProcessRuntime):
         )
 
     async def import_image(self, archive: Path, *, reference: str = "") -> Sequence[Image]:
+        """Fetches the engine if it is missing, stores the module file, and returns it in a list of one."""
         await parts.OWN.ensure(WASM)  # the engine checks the module
         return [await asyncio.to_thread(self._modules.add, archive, reference)]
 
@@ -315,6 +320,7 @@ def _everyone_reaches() -> bool:
 
 
 def _require_landlock(confinement: Confinement) -> None:
+    """Raises FailedPrecondition if the kernel has no Landlock to confine the engine with."""
     if not confinement.landlock_abi:
         raise FailedPrecondition(
             f"other users cannot access {sys.prefix}, and this device has no other way to confine the engine",

@@ -57,6 +57,7 @@ def pieces(segments: Sequence[Segment]) -> Iterator[tuple[int, bytes]]:
 
 
 def digests(data: bytes | memoryview, seed: int) -> bytes:
+    """Returns the concatenated seeded 64-bit xxh3 digests of the data's blocks."""
     view = memoryview(data)
     return b"".join([xxh3_64_digest(view[at : at + BLOCK_BYTES], seed) for at in range(0, len(view), BLOCK_BYTES)])
 

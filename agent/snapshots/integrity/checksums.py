@@ -71,6 +71,7 @@ class Checksums:
     stored. Changes take effect with `flush` or `close`."""
 
     def __init__(self, volume: Path) -> None:
+        """Opens the database, or an empty one in memory if that fails, and loads its seed and findings."""
         self.failed, self.boot = False, boot_id()
         self._volume = volume
         self._buffered: list[tuple[str, Sequence[Any]]] = []
@@ -84,6 +85,7 @@ class Checksums:
         self.findings = self._findings()  # by inode
 
     def close(self) -> None:
+        """Flushes writes, publishes unpublished findings, and closes the database, deleting it if corrupt."""
         self.flush()
         if not self._is_published:
             self.publish()
@@ -121,6 +123,7 @@ class Checksums:
         self.flush()
 
     def recorded(self, inode: int) -> Recorded | None:
+        """Returns the stored version, size and times of the inode's file, or None."""
         rows = self.read("SELECT version, size, mtime, ctime, boot FROM files WHERE inode = ?", _key(inode))
         return next(
             (Recorded(version, size, int(mtime), ctime, boot) for version, size, mtime, ctime, boot in rows), None
@@ -146,6 +149,7 @@ class Checksums:
         self.write("REPLACE INTO files VALUES (?, ?, ?, ?, ?, ?)", _key(status.st_ino), version, *stamp)
 
     def forget(self, inode: int) -> None:
+        """Deletes the inode's file record and its digests, but not its damage findings."""
         self.write("DELETE FROM digests WHERE version IN (SELECT version FROM files WHERE inode = ?)", _key(inode))
         self.write("DELETE FROM files WHERE inode = ?", _key(inode))
 
@@ -209,6 +213,7 @@ class Checksums:
             self.flush()
 
     def _findings(self) -> dict[int, FileDamage]:
+        """Reads the recorded damage of all files with their bad blocks, by inode."""
         found = {}
         for inode, path, size, mtime, certain in self.read("SELECT * FROM damaged"):
             rows = self.read("SELECT offset, good, bad FROM blocks WHERE inode = ? ORDER BY offset", inode)
@@ -257,6 +262,7 @@ class Recording:
             self._checksums.write("DELETE FROM digests WHERE version = ?", self._version)
 
     def _store(self) -> None:
+        """Writes the buffered group of digests to the checksums, if there is one, and clears it."""
         if self._group:
             self._checksums.put_group(self._version, self._part, self._group)
         self._group = b""
@@ -269,6 +275,7 @@ def opened(volume: Path) -> Iterator[Checksums]:
 
 
 def discard(volume: Path) -> None:
+    """Deletes the volume's checksum database and its journal, if they exist."""
     for name in (FILE, f"{FILE}-journal"):
         (volume / name).unlink(missing_ok=True)
 

@@ -47,6 +47,7 @@ class Disk:
     """Reads a file. `direct`: past the page cache, which may still have a good version; then call `close`."""
 
     def __init__(self, file: int, *, direct: bool = True) -> None:
+        """Switches the descriptor to direct I/O with an aligned buffer, if asked and supported."""
         self._file, self._flags = file, fcntl.fcntl(file, fcntl.F_GETFL)
         self._buffer: mmap.mmap | None = None
         with contextlib.suppress(OSError):  # not every file system can
@@ -101,6 +102,7 @@ def read_from_disk(file: int, size: int) -> Iterator[tuple[int, bytes | None]]:
 
 
 def is_unmodified(status: os.stat_result, known: Recorded | FileDamage) -> bool:
+    """Returns whether the file's size and mtime equal the recorded ones."""
     return stamp(status) == (known.size, known.mtime_ns)
 
 
@@ -111,10 +113,12 @@ def may_have_flipped(size: int, mtime_ns: int) -> bool:
 
 
 def stamp(status: os.stat_result) -> tuple[int, int]:
+    """Returns the file's size and its mtime in nanoseconds."""
     return status.st_size, status.st_mtime_ns
 
 
 def has_same_stamp(one: os.stat_result, other: os.stat_result) -> bool:
+    """Returns whether both statuses have the same inode, mtime and ctime; sizes are not compared."""
     return all(getattr(one, name) == getattr(other, name) for name in ("st_ino", "st_mtime_ns", "st_ctime_ns"))
 
 
@@ -278,10 +282,12 @@ def refusal(checksums: Checksums, finding: FileDamage) -> FailedPrecondition:
 
 
 def ranges_of(blocks: Iterable[BadBlock]) -> list[Range]:
+    """Returns the merged byte ranges that the blocks cover."""
     return merged([(block.offset, block.offset + BLOCK_BYTES) for block in blocks])
 
 
 def unreadable(finding: FileDamage | None) -> list[Range]:
+    """Returns the byte ranges of the finding's blocks that could not be read; none without a finding."""
     return ranges_of(block for block in finding.blocks if not block.bad) if finding else []
 
 

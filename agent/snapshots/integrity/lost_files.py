@@ -101,6 +101,7 @@ def _create(tree: Tree, entry: Entry, repository: Repository, root: Root, *, rep
 
 
 def _remove_unfinished(tree: Tree) -> None:
+    """Deletes the temporary file of an interrupted recovery from the tree's top, if there is one."""
     with contextlib.suppress(FileNotFoundError):
         os.unlink(_UNFINISHED, dir_fd=tree.top)
 
@@ -112,6 +113,7 @@ def _version(entry: Entry, entries: Sequence[Entry]) -> str:
 
 
 def _status(tree: Tree, path: Parents) -> os.stat_result | None:
+    """Returns the status of the path's entry, or None if it has vanished or changed meanwhile."""
     with unless_changed():
         return tree.status(path[:-1], path[-1])
     return None

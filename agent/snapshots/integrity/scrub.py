@@ -204,6 +204,7 @@ class Scrub:
         return True
 
     def _differing(self, file: int, known: Recorded, parts: Iterable[int]) -> list[BadBlock]:
+        """Reads the file's given parts from the disk, and returns the blocks whose digests differ."""
         found = []
         with contextlib.closing(Disk(file)) as disk:
             for part in parts:

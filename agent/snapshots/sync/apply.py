@@ -81,6 +81,7 @@ def apply(
 
 
 def remove_spares(top: int) -> None:
+    """Deletes the spare links in the top directory, and syncs it if there were any."""
     if spares := [name for name in map(os.fsencode, os.listdir(top)) if name.startswith(_SPARE)]:
         for name in spares:
             os.unlink(name, dir_fd=top)
@@ -115,6 +116,7 @@ def _remove(tree: Tree, path: Parents) -> None:
 
 
 def _create(tree: Tree, second: Tree, plan: Plan, entry: Entry) -> None:
+    """Replaces whatever is at the entry's path with a link to its moved file, or with a new entry."""
     _remove(tree, entry.path)  # what an interrupted attempt created
     directory, file = tree.directory(entry.parents), plan.files[entry.path]
     if entry.link is None and stat.S_ISREG(entry.mode) and file in plan.moved:

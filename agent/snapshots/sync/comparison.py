@@ -114,6 +114,7 @@ class Comparison:
         return changed_bytes
 
     def _send(self, frame: wire.Frame) -> None:
+        """Sends the frame, and counts its body as transferred bytes."""
         self._link.send(frame)
         self._progress.transferred_bytes += len(frame.body)
 
@@ -132,6 +133,7 @@ class Comparison:
 
 
 def _inode(tree: Tree, entry: Entry) -> int | None:
+    """Returns the inode number at the entry's path, or None if it cannot be read."""
     with contextlib.suppress(OSError):
         return tree.status(entry.parents, entry.name).st_ino
     return None

@@ -30,6 +30,7 @@ class EarlierClones:
     """Holds the clones of the last round, which `agent` lends, and returns those of this one to it. Call `close`."""
 
     def __init__(self, top: int, agent: socket.socket) -> None:
+        """Receives the clones that the agent holds from the last round over its socket, and adopts them."""
         held = held_clones.receive(agent)
         self._agent, self._token = agent, held.token
         self.was_busy, self._is_busy = held.is_busy, False

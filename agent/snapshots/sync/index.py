@@ -47,6 +47,7 @@ def opened(volume: Path, to_uid: str, *, used_bytes: int) -> Iterator[Index]:
 
 
 def _delete(path: Path) -> None:
+    """Deletes the SQLite file and its journal, if they exist."""
     for file in (path, path.with_name(f"{path.name}-journal")):
         file.unlink(missing_ok=True)
 
@@ -55,6 +56,7 @@ class Index:
     """Records the paths and block digests of one copy. Changes take effect for later rounds with `commit`."""
 
     def __init__(self, database: sqlite3.Connection) -> None:
+        """Creates the schema and loads the header and paths; after a reboot, it clears their stamps."""
         self._database = database
         self._edited: dict[tuple[int, int], bytes] = {}
         database.executescript(_SCHEMA)
@@ -66,6 +68,7 @@ class Index:
         self.listing = {split(row[0]): Known(*row[1:]) for row in database.execute("SELECT * FROM paths")}
 
     def clear(self, seed: int) -> None:
+        """Deletes all paths and digests, and resets the token and the seed, without committing."""
         self.token, self.seed, self.listing = "", seed, {}
         self._database.execute("DELETE FROM paths")
         self._database.execute("DELETE FROM digests")
@@ -105,6 +108,7 @@ class Index:
         return old
 
     def digest(self, file: int, offset: int) -> bytes:
+        """Returns the recorded digest of the block at the byte offset, or that of a hole if it has none."""
         part, block = divmod(offset // BLOCK_BYTES, _BLOCKS)
         return self._group(file, part)[block * DIGEST_BYTES : (block + 1) * DIGEST_BYTES] or HOLE
 
@@ -130,12 +134,14 @@ class Index:
                 self.exchange(file, sizes[file], UNKNOWN)
 
     def _group(self, file: int, part: int) -> bytes:
+        """Returns the digests of one part of the file, preferring pending edits, or b"" if it has none."""
         if (file, part) in self._edited:
             return self._edited[file, part]
         row = self._database.execute("SELECT digests FROM digests WHERE file = ? AND part = ?", [file, part]).fetchone()
         return bytes(row[0]) if row else b""
 
     def _put(self, file: int, part: int, digests: bytes) -> None:
+        """Stores a part's digests in its pending edit or the database, which keeps no all-hole part."""
         if (file, part) in self._edited:
             self._edited[file, part] = digests
         elif digests == HOLE * (len(digests) // DIGEST_BYTES):

@@ -38,6 +38,7 @@ class Journal:
         return self._blocks.stat().st_size if self._blocks.exists() else 0
 
     def discard(self) -> None:
+        """Durably deletes the file of received blocks, if any, and counts its space as spare again."""
         if self._blocks.exists():
             self._spare_bytes += self.size_bytes
             self._blocks.unlink()
@@ -94,6 +95,7 @@ class Journal:
             sync_directory(self._directory)
 
     def _apply(self, planned: plan.Plan, records: Iterator[Record], after: CopyState) -> None:
+        """Applies the plan and blocks to the copy, updates its checksums, and writes its new state."""
         with checksums.opened(self._volume) as known:
             valid = any(known.holds_for(held.token) for held in (state.read(self._volume), after))
 

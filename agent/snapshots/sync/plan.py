@@ -69,6 +69,7 @@ def compare(old: Listing, new: Listing, *, written: Collection[int] = ()) -> Pla
 
 
 def encode(plan: Plan) -> Iterator[Record]:
+    """Yields the plan as records: removals, moves, entries and then notes."""
     yield from (Record(Kind.REMOVED, data=joined(path)) for path in plan.removed)
     yield from (Record(Kind.MOVED, file, data=joined(path)) for file, path in plan.moved.items())
     for entry, line in zip(plan.entries, manifest.encode(plan.entries, {}), strict=True):

@@ -26,6 +26,7 @@ _CACHED_MAX: Final = 8192  # groups
 
 
 def clear(checksums: Checksums) -> None:
+    """Invalidates and deletes the copy's checksums, and forgets its verification and lost files."""
     checksums.vouch("")
     for statement in ("DELETE FROM files", "DELETE FROM digests", "DELETE FROM unread"):
         checksums.write(statement)
@@ -81,11 +82,13 @@ class Update:
         self._checksums.flush()
 
     def _truncate(self, file: int, version: int, size: int) -> None:
+        """Drops the file's digests beyond the new size, without touching the file itself."""
         part, count = divmod(-(-size // BLOCK_BYTES), GROUP_BYTES // BLOCK_BYTES)
         self._checksums.write("DELETE FROM digests WHERE version = ? AND part > ?", version, part)
         del self._group(file, part)[count * DIGEST_BYTES :]
 
     def _group(self, file: int, part: int) -> bytearray:
+        """Returns the cached, mutable digests of a part of the file, storing the cache first if it is full."""
         if (file, part) not in self._groups:
             if len(self._groups) >= _CACHED_MAX:
                 self._store()

@@ -28,6 +28,7 @@ def length(record: Record) -> int:
 
 
 def digests_of(record: Record, seed: int) -> bytes:
+    """Returns the block digests of the record's data, or as many hole digests as a hole spans."""
     return HOLE * (length(record) // BLOCK_BYTES) if record.kind == Kind.HOLE else digests(record.data, seed)
 
 

@@ -190,6 +190,7 @@ class Sender:
         return listing | {path: listing[path]._replace(stamp="") for path in racing}, planned
 
     def _barrier(self) -> int:
+        """Returns the round's barrier time, after waiting a clock tick if the writers are stopped."""
         if self.task.stopped:
             time.sleep(0.02)  # so that the last writes are a clock tick before the barrier
         return moment.barrier(self.freezer, self._tree.top, self.volume)
@@ -231,6 +232,7 @@ class Sender:
         return self.index.digest(inode, block.offset) == block.good
 
     def _read_copy(self, inode: int, finding: FileDamage, wanted: Range) -> Iterator[bytes]:
+        """Yields the wanted range as read from the target's copy, for each known path of the file."""
         paths = [finding.path] if finding.path in self.index.listing else list(self.index.listing)
         for path in (known for known in paths if self.index.listing[known].inode == inode or known == finding.path):
             yield self._comparison.read(path, *wanted)
@@ -264,6 +266,7 @@ class Sender:
         return self._sent.get(status.st_ino) != _stamp(status)
 
     def _plan(self, listing: Mapping[Parents, Known], own_files: dict[str, bytes]) -> Plan:
+        """Returns the plan from the index to the listing, with the entries' metadata and the agent's notes."""
         planned = plan.compare(self.index.listing, listing, written=self._comparison.written)
         firsts: dict[object, int] = {}
         for position, path in enumerate(planned.files):
@@ -296,5 +299,6 @@ def _stamp(status: os.stat_result) -> str:
 
 
 def _sizes(planned: Plan) -> dict[int, int]:
+    """Returns the size of each regular file in the plan by its file number, without hard links."""
     files = (entry for entry in planned.entries if stat.S_ISREG(entry.mode) and entry.link is None)
     return {planned.files[entry.path]: entry.size for entry in files}

@@ -94,6 +94,7 @@ class Frame(NamedTuple):
 
 
 def malformed() -> Corrupt:
+    """Returns the RoundCorrupt error for malformed data of a round."""
     return Corrupt("the data of a round is malformed", reason="RoundCorrupt", remedy="see the logs of both agents")
 
 
@@ -121,6 +122,7 @@ class Batch:
         self._compressor = zstd.ZstdCompressor(options=_OPTIONS)
 
     def add(self, record: Record) -> None:
+        """Appends the record to the batch, and flushes the batch once it is large enough."""
         self._plain += _RECORD.pack(record.kind, record.file, record.offset, len(record.data))
         self._plain += record.data
         if len(self._plain) >= _BATCH_BYTES:

@@ -41,6 +41,7 @@ class Given:
 
 
 def digest_of(file: int) -> str:
+    """Returns the artifact digest of the whole open file, without moving its offset."""
     digest, offset = artifacts.Digest(), 0
     while data := os.pread(file, artifacts.PART_BYTES, offset):
         digest.update(data)
@@ -58,6 +59,7 @@ def with_parents(entries: Iterable[Given]) -> list[Given]:
 
 
 def write_index(directory: int, entries: Iterable[Given]) -> None:
+    """Replaces the directory's index file with a JSON list of the entries."""
     with contextlib.suppress(FileNotFoundError):
         os.unlink(INDEX, dir_fd=directory)
     with open(os.open(INDEX, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=directory), "w") as file:
@@ -113,6 +115,7 @@ class Receiver:
         return open(os.open(content, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=self._directory), "wb")
 
     def close(self) -> None:
+        """Closes the file that is being received, if any, and ignores errors."""
         if self._file is not None:
             with contextlib.suppress(OSError):
                 self._file.close()

@@ -61,6 +61,7 @@ exec "$@"
 
 
 def name_of(task: Task) -> str:
+    """Returns the name of an item's attempt, made of its run, token and attempt number."""
     return f"i{task.run}-{task.token}-{task.attempt}"
 
 
@@ -77,6 +78,7 @@ def _read(parent: int, name: str, bytes_max: int) -> bytes:
 
 
 def _create(parent: int, name: str, mode: int) -> BinaryIO:
+    """Creates a file with exactly this mode and opens it for writing; raises if it exists."""
     file = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, dir_fd=parent)
     os.fchmod(file, mode)
     return open(file, "wb")

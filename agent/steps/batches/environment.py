@@ -184,6 +184,7 @@ def _size_if_unchanged(top: int, sealed_ns: int) -> int:
 
 
 def _link_python(root: int) -> None:
+    """Creates `bin/python` and `bin/python3` as links to the batch interpreter, unless they exist."""
     with entered(root, "bin", make=True) as directory:
         for name in ("python", "python3"):
             with contextlib.suppress(FileExistsError):

@@ -108,6 +108,7 @@ class Feeders:
             await asyncio.sleep(_RESTART_S)
 
     async def _feed(self, assignment: Assignment, *, is_process: bool) -> None:
+        """Builds and runs the replica's feeder, transfers and watch; keeps its environment if drained."""
         replica_id, spec = assignment.replica_id, assignment.spec
         assert spec.batch is not None
         each, platform = spec.batch.each, batch_shell.python_platform()

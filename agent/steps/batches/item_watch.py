@@ -164,6 +164,7 @@ def _fewer(tasks: list[Task], flag: str) -> str:
 
 
 def _described(shortage: Shortage) -> str:
+    """Returns the message that the disk is short, with the free amount needed to take items again."""
     needed = shortage.threshold * pressure.RELEASE_PERMILLE // 1000
     amount = f"{needed:,} inodes" if shortage.of_inodes else _size(needed)
     return f"its disk has less than {amount} free; it takes items again when it has more"

@@ -67,11 +67,13 @@ class _Stream:
         return self._masked(self._pending) + b"\n" if self._pending else b""
 
     def _masked(self, data: bytes) -> bytes:
+        """Returns the bytes with their secrets masked, and with the same lines."""
         text = self._mask.output(data.decode(errors="surrogateescape"), keep_lines=True)
         return text.encode(errors="surrogateescape")
 
 
 def _start_of_tail(file: int, lines: int) -> int:
+    """Returns the offset at which the file's last `lines` whole lines start, within a byte limit."""
     size_bytes = os.fstat(file).st_size
     start = max(0, size_bytes - _TAIL_BYTES_MAX)
     data = os.pread(file, size_bytes - start, start)

@@ -41,6 +41,7 @@ class Project:
     in `private` are never linked."""
 
     def __init__(self, root: int, entries: Sequence[Given], private: Set[str]) -> None:
+        """Chooses which files are linked rather than copied, and how many views may be staged ahead."""
         self.entries, self._root = entries, root
         self.linked: dict[str, Given] = {}
         self._ctimes_ns: dict[str, int] = {}  # by content: the time at which it was last known to be intact

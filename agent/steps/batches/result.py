@@ -126,6 +126,7 @@ class Packing:
 
 
 def _kind(status: os.stat_result) -> tarstream.Kind | None:
+    """Returns the tar kind of a regular file, directory or symlink, or None for any other type."""
     kinds = {
         stat.S_IFREG: tarstream.Kind.FILE,
         stat.S_IFDIR: tarstream.Kind.DIRECTORY,

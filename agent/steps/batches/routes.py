@@ -178,6 +178,7 @@ class Routes:
                 raise NotFound(cause, reason=artifacts.MISSING)
 
     def _why_unsupplied(self, span: Span) -> str:
+        """Returns why no client can supply the span (it lacks the file or is long away), or else ""."""
         clients = self._of(is_client=True)
         if clients and all(span.digest in client.offer.lacking for client in clients):
             return "the machine that started the batch no longer has one of its files"

@@ -64,6 +64,7 @@ class ShellRunner:
         return self._directory.project.ahead_max
 
     def close(self) -> None:
+        """Closes the pipes to the shell loop and the directory, without stopping any item."""
         loop = asyncio.get_running_loop()
         for pipe in self._pipes:
             loop.remove_reader(pipe)
@@ -80,6 +81,7 @@ class ShellRunner:
         return [(task, has_started) for task, has_started, _ in found]
 
     def listen(self, on_end: Callable[[Task], None]) -> None:
+        """Starts watching the shell's pipe, and calls `on_end` for each item that has ended or ends."""
         asyncio.get_running_loop().add_reader(self._pipes[1], self._on_done, on_end)
         self._on_done(on_end)
 
@@ -127,6 +129,7 @@ class ShellRunner:
             return await blocking(receiver.finish)
 
     async def stage(self, tasks: Sequence[Task]) -> None:
+        """Prepares the items' views and downloads their files; a failure raises InvalidArgument."""
         directory = self._directory
 
         def prepare() -> bool:
@@ -171,10 +174,12 @@ class ShellRunner:
             await self._checkpoint(task).restore(task.checkpoint)
 
     async def _download(self, span: str, task: Task, *path: str) -> None:
+        """Creates a file at the path in the item's directory, and fills it from the artifact span."""
         with await blocking(self._directory.create, task, *path) as file:
             await self._store.read(Span.parse(span), file.write)
 
     def start(self, task: Task, slot: int) -> None:
+        """Tells the shell loop to start the item in the slot, without waiting for it."""
         self._started[name_of(task).encode()] = task
         self._send(f"start {name_of(task)} {slot}\n")
 
@@ -242,11 +247,13 @@ class ShellRunner:
         return await self._checkpoint(task).save(task.group)
 
     def _checkpoint(self, task: Task) -> Checkpoint:
+        """Returns the item's checkpoint handle, which it creates on first use, without transferring data."""
         if (name := name_of(task)) not in self._checkpoints:
             self._checkpoints[name] = Checkpoint(self._checkpoint_store, self._directory.root, (name, CHECKPOINT))
         return self._checkpoints[name]
 
     async def discard(self, tasks: Sequence[Task]) -> None:
+        """Forgets the items' checkpoint handles, and discards the items' local directories."""
         for task in tasks:
             self._checkpoints.pop(name_of(task), None)
         async with self._views_lock:

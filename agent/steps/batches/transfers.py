@@ -159,6 +159,7 @@ class Transfers(Artifacts):
         return True
 
     async def _download(self, span: Span, write: Callable[[bytes], object], *, is_shared: bool) -> None:
+        """Streams the span to `write` and the cache, verifies its digest, and distrusts a bad source."""
         digest, download = Digest(), None
 
         def begin() -> None:
@@ -195,6 +196,7 @@ class Transfers(Artifacts):
             raise
 
     async def _put(self, put: pb.PutArtifactRequest) -> None:
+        """Uploads one part of an artifact, and then clears the reported problem."""
         await self._routes.put(put)
         self._problem = ""
 
@@ -229,6 +231,8 @@ class Transfers(Artifacts):
 
 
 async def _copy(file: BinaryIO, span: Span, write: Callable[[bytes], object]) -> None:
+    """Reads the span's parts from a local file, and passes each to `write` in a thread."""
+
     def copy(part: int, length: int) -> None:
         write(os.pread(file.fileno(), length, part * artifacts.PART_BYTES))
 

@@ -153,6 +153,7 @@ def _changed(
 
 
 def _total(entries: Iterator[tuple[int, str, os.stat_result]]) -> Scratch:
+    """Returns the allocated bytes and the number of the entries."""
     size_bytes = inodes = 0
     for _, _, status in entries:
         size_bytes, inodes = size_bytes + 512 * status.st_blocks, inodes + 1

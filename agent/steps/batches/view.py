@@ -83,6 +83,7 @@ class Changes:
 
 
 def parts_of(path: str) -> list[str]:
+    """Splits the path at its slashes, and returns no parts for an empty path."""
     return path.split("/") if path else []
 
 
@@ -156,6 +157,7 @@ class View:
                 self._host.give(copy.fileno(), entry)
 
     def _make_stand_in(self, item: int, directory: int, name: str, entry: Given) -> None:
+        """Creates a marked sparse placeholder of the entry's size, and keeps a hard link to it."""
         with open(os.open(name, _NEW, 0o600, dir_fd=directory), "wb", 0) as file:
             file.write(_MARK)
             file.truncate(max(entry.size, len(_MARK)))
@@ -309,6 +311,7 @@ def _release(item: int, path: str) -> None:
 
 
 def _delete(directory: int, name: str) -> None:
+    """Deletes a file or a whole directory tree, and raises if it is absent or remains."""
     try:
         os.unlink(name, dir_fd=directory)
     except IsADirectoryError:
@@ -318,6 +321,8 @@ def _delete(directory: int, name: str) -> None:
 
 
 def _walk(top: int, entries_max: int) -> Iterator[tuple[str, os.stat_result]]:
+    """Yields the relative path and lstat of the top and all below; refuses too large or deep a tree."""
+
     def fail(error: OSError) -> None:
         raise error
 

@@ -219,6 +219,7 @@ def _encrypt(cipher: ChunkCipher, data: bytes) -> tuple[bytes, bytes]:
 
 
 async def _chunked(body: AsyncIterable[bytes]) -> AsyncIterator[bytes]:
+    """Yields the body in pieces of exactly CHUNK_BYTES, and then any shorter rest."""
     pieces: list[memoryview] = []
     missing = CHUNK_BYTES
     async for piece in body:

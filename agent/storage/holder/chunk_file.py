@@ -19,6 +19,7 @@ _BLOCK_BYTES: Final = 4096
 
 
 def header(stamp: int) -> bytes:
+    """Returns the file's header: the magic bytes, the stamp and their CRC-32."""
     start = _MAGIC + struct.pack(">Q", stamp)
     return start + struct.pack(">I", zlib.crc32(start))
 
@@ -32,11 +33,13 @@ def read_stamp(descriptor: int) -> int:
 
 
 def read_chunk(descriptor: int) -> bytes:
+    """Returns the bytes after the header, at most one more than a chunk may have, without verifying."""
     size = os.fstat(descriptor).st_size - HEADER_BYTES
     return os.pread(descriptor, min(max(size, 0), CHUNK_BYTES_MAX + 1), HEADER_BYTES)
 
 
 def write(descriptor: int, stamp: int, chunk: bytes) -> None:
+    """Writes the header and the whole chunk to the descriptor, without syncing."""
     written = os.writev(descriptor, (header(stamp), chunk))
     while written < HEADER_BYTES + len(chunk):  # after a short write, the next write raises the cause
         written += os.write(descriptor, (header(stamp) + chunk)[written:])

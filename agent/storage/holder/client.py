@@ -42,6 +42,7 @@ class HolderClient(Peers):
         return [name for name in names if name in present]
 
     async def get(self, node_id: str, name: bytes) -> bytes:
+        """Returns the chunk from the local store or that node, and raises Corrupt if its hash is wrong."""
         if node_id == self._view.node_id:
             return await self._own().get(name)
         chunk = await self._peer(node_id).request("GET", f"/v1/chunks/{name.hex()}")

@@ -45,6 +45,7 @@ class ChunkDirectory:
     on_damage: Callable[[bytes], None] = lambda name: None
 
     def __post_init__(self) -> None:
+        """Prepares the directory's layout and its trash, and loads the saved sizes."""
         self.disk_id = layout.prepare(self.root, self.trust_domain)
         self.trash = Trash(self.root / "trash")
         self._locks = [threading.Lock() for _ in range(256)]
@@ -136,11 +137,13 @@ class ChunkDirectory:
             self.sizes[first] = sum(occupied(entry.stat().st_size) for entry in entries)
 
     def save_sizes(self) -> None:
+        """Writes the subdirectories' sizes to `usage.json`, if they changed since the last save."""
         if (sizes := list(self.sizes)) != self._saved:
             write_private(self.root / "usage.json", json.dumps(sizes).encode())
             self._saved = sizes
 
     def _load_sizes(self) -> list[int]:
+        """Returns the 256 saved sizes of the subdirectories, or zeros if their file is missing or invalid."""
         with contextlib.suppress(OSError, ValueError, TypeError):
             sizes = [max(0, int(size)) for size in json.loads((self.root / "usage.json").read_bytes())]
             if len(sizes) == 256:
@@ -269,6 +272,7 @@ def _readable(descriptor: int) -> bytes | None:
 
 
 def _readable_stamp(descriptor: int) -> int:
+    """Returns the stamp in the chunk file's header, or 0 if it cannot be read."""
     with contextlib.suppress(OSError):
         return chunk_file.read_stamp(descriptor)
     return 0

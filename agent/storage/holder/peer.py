@@ -54,10 +54,12 @@ class Peer:
         self._failure = None
 
     def close(self) -> None:
+        """Marks the pool as closed, and aborts its idle connections."""
         self._closed = True
         self.close_idle(0)
 
     def close_idle(self, idle_s: float = _IDLE_S) -> None:
+        """Aborts the pooled connections that have been idle for at least `idle_s`."""
         while self._idle and self._loop.time() - self._idle[0][1] >= idle_s:
             self._idle.pop(0)[0].writer.transport.abort()
 
@@ -165,6 +167,7 @@ class Peer:
         self._failed_s, self._silent = self._loop.time(), silent
 
     async def _dial(self, address: str) -> _Connection:
+        """Opens a TLS connection to the address, and raises ValueError unless the peer has the pinned key."""
         host, _, port = address.rpartition(":")
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
             reader, writer = await asyncio.open_connection(

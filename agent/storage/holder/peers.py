@@ -50,6 +50,7 @@ class Peers:
         return tuple(address for address in addresses if address.rpartition(":")[0] not in self.avoided)
 
     def _peer(self, node_id: str, host: str = "") -> Peer:
+        """Returns the cached Peer for the node and host or creates it; raises if the node is no holder."""
         if (peer := self._peers.get((node_id, host))) is None:
             if node_id not in self._view.holders or not self._keys.get(node_id):
                 raise Unavailable("it is not a holder", reason="NotAHolder")
@@ -59,6 +60,7 @@ class Peers:
         return peer
 
     def _context(self) -> ssl.SSLContext:
+        """Returns the cached client TLS context, which presents this node's certificate and verifies none."""
         credentials = self._credentials()
         if self._tls is None or self._tls[0] is not credentials:
             context = MutualTls.of(credentials).dialling

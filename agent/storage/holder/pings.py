@@ -74,6 +74,7 @@ class PingListener(TlsListener):
         self._wanted()
 
     def _forget(self, connection: socket.socket) -> None:
+        """Removes the connection from the pending and unread ones, and closes it."""
         self._pending.pop(connection, None)
         if connection in self._unread:
             self._unread.remove(connection)

@@ -40,6 +40,7 @@ def peer_key(transport: Any) -> str:
 
 
 def split_names(joined: bytes) -> list[bytes]:
+    """Splits concatenated chunk names into a list, and drops an incomplete last one."""
     return [joined[start : start + NAME_BYTES] for start in range(0, len(joined) - NAME_BYTES + 1, NAME_BYTES)]
 
 
@@ -48,6 +49,7 @@ def encode_error(error: CloudlessError) -> bytes:
 
 
 def decode_error(status: int, body: bytes) -> CloudlessError:
+    """Returns the error in a response's JSON body, or Unavailable if the body is malformed."""
     try:
         found = json.loads(body[:4096])
         code, reason, message = (

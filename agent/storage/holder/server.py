@@ -48,6 +48,7 @@ class _Connection(web.RequestHandler):
         super().connection_made(transport)
 
     def connection_lost(self, exc: BaseException | None) -> None:
+        """Removes this connection from those that are counted for its peer's key."""
         if others := [other for other in self.by_key.pop(self.key, ()) if other is not self._own]:
             self.by_key[self.key] = others
         super().connection_lost(exc)
@@ -73,6 +74,7 @@ class ChunkServer:
         await self._http.shutdown(_CLOSE_TIMEOUT_S)
 
     async def listen(self, listener: socket.socket, tls: ssl.SSLContext) -> TlsListener:
+        """Returns a TLS listener on the socket, which refuses connections beyond the limit."""
         loop = asyncio.get_running_loop()
 
         def connection() -> asyncio.Protocol:
@@ -96,6 +98,7 @@ class ChunkServer:
         return TlsListener(listener, connection, tls)
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        """Serves and counts one request, with errors as JSON responses; all but pings count as activity."""
         # The pings of an older node count as work, because each of them would start the process again.
         is_ping = (request.raw_path, request.headers.get("Host")) == (protocol.PING_TARGET, protocol.PING_HOST)
         try:
@@ -153,6 +156,7 @@ class ChunkServer:
 
 
 async def _body(request: web.BaseRequest, limit: int) -> bytes:
+    """Reads the whole request body, and raises unless its Content-Length is within the limit."""
     size = request.content_length
     if size is None or size > limit:
         raise InvalidArgument(f"the request needs a Content-Length of at most {limit}", reason="BodyTooLarge")

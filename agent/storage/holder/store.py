@@ -43,6 +43,7 @@ class LocalStore:
     def __init__(
         self, directory: ChunkDirectory, terms: Terms, ticket: Callable[[], int], *, counted: bool = False
     ) -> None:
+        """Creates the reader and writer thread pools, and connects the metrics and the damage callback."""
         self.directory, self.counted = directory, counted
         self._terms, self._ticket = terms, ticket
         self._loop = asyncio.get_running_loop()
@@ -82,10 +83,12 @@ class LocalStore:
             await self._loop.run_in_executor(self._writers, self.save_usage)
 
     def save_usage(self) -> None:
+        """Saves the directory's sizes to disk, and ignores a failure."""
         with contextlib.suppress(OSError):  # the saved usage is only an estimate for the next start
             self.directory.save_sizes()
 
     async def put(self, name: bytes, data: bytes, ticket: int) -> None:
+        """Checks the ticket and the owner's terms, and stores the chunk in a writer thread."""
         self._check(ticket)
         if reason := self._terms.resting:
             raise FailedPrecondition(f"its owner allows no new chunks now: {reason}", reason=reason)
@@ -139,6 +142,7 @@ class LocalStore:
             raise InvalidArgument(f"ticket {ticket} is far beyond the log's index", reason="TicketInvalid")
 
     def _on_damage(self, name: bytes) -> None:
+        """Counts and logs a damaged chunk, and signals the event loop from any thread."""
         DAMAGED.inc()
         log.error("storage.chunk_damaged", chunk=name.hex(), remedy="check this node's disk; repair replaces the copy")
         self._loop.call_soon_threadsafe(self._damage.set)

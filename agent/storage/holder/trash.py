@@ -32,6 +32,7 @@ class Trash:
         return not self.sizes
 
     def recount(self) -> None:
+        """Measures the size of each known hour's files again."""
         for hour in self._hours():
             with self._lock:
                 if hour in self.sizes:
@@ -60,6 +61,7 @@ class Trash:
                 size -= self._delete(hour, size)
 
     def purge_before(self, before_ms: int) -> None:
+        """Deletes the trash of every hour that ended by this time."""
         for hour in self._hours():
             while (hour + 1) * _HOUR_MS <= before_ms and self._delete(hour, 64 * 2**20):
                 pass  # purges in steps, so that a write that needs space can take the lock
@@ -83,6 +85,7 @@ class Trash:
         return freed
 
     def _files(self, hour: int) -> Iterator[tuple[str, int]]:
+        """Yields the path and the occupied bytes of each file in the hour's directory."""
         with contextlib.suppress(FileNotFoundError), os.scandir(self._root / str(hour)) as entries:
             for entry in entries:
                 yield entry.path, occupied(entry.stat().st_size)

@@ -77,6 +77,7 @@ class Scrubber:
         return True
 
     async def _load(self) -> Progress:
+        """Returns the saved progress, or saves and returns a new one, running if the note was unreadable."""
         note = await self._store.load_note()
         try:
             return msgspec.json.decode(note, type=Progress)
@@ -86,6 +87,7 @@ class Scrubber:
             return progress
 
     async def _save(self, progress: Progress) -> None:
+        """Saves the progress on the disk, and ignores a full disk."""
         try:
             await self._store.save_note(msgspec.json.encode(progress))
         except DiskFull:

@@ -42,10 +42,12 @@ class Cache(Generic[V]):
         self._entries: OrderedDict[Hashable, tuple[float, V]] = OrderedDict()
 
     def get(self, name: Hashable) -> V | None:
+        """Returns the cached value, or None if it is missing or has expired."""
         entry = self._entries.get(name)
         return entry[1] if entry and entry[0] > self._clock() else None
 
     def put(self, name: Hashable, value: V) -> None:
+        """Stores the value with a new expiry, and evicts expired entries and, if full, the oldest."""
         now, entries = self._clock(), self._entries
         entries.pop(name, None)
         while entries and (len(entries) >= ENTRIES_MAX or next(iter(entries.values()))[0] <= now):
@@ -109,6 +111,8 @@ class AccessCache:
         return key
 
     async def cors_rules(self, bucket: str, client: str) -> Sequence[CorsRule]:
+        """Returns the bucket's CORS rules from the cache, or fetches them on behalf of the client."""
+
         async def fetch() -> bool:
             """Caches the bucket's CORS rules, and returns whether it has any."""
             response = await self._coordinators.call(
@@ -160,6 +164,7 @@ class AccessCache:
         return opened
 
     def forget_bucket(self, *, key_id: str, name: str) -> None:
+        """Drops the bucket's cached entries for this key and for unsigned access, and its CORS rules."""
         for cached_id in (key_id, *UNSIGNED_KEYS):
             self._buckets.drop((cached_id, name))
             self._not_public.drop((cached_id, name))

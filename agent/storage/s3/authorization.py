@@ -48,6 +48,7 @@ class Authorization:
         return call, route
 
     async def _authorize_signed(self) -> tuple[Call, routes.Route]:
+        """Verifies the request's signature, and returns its call and the route of its operation."""
         request = self.request
         claim = signature.read_claim(request, self.now_ms)
         key = await self.backend.access.key(claim.key_id, self.exchange.client)
@@ -59,12 +60,14 @@ class Authorization:
         return self._call(body, key_id=claim.key_id, namespace=key.namespace, read_only=key.read_only), route
 
     async def _authorize_unsigned(self, key_id: str) -> Call:
+        """Returns a call without a body for anonymous access, and raises unless the bucket is public."""
         name, client = self.request.bucket, self.exchange.client
         opened = await self.backend.access.public_bucket(key_id=key_id, name=name, client=client)
         body = Body({"content-length": "0"}, None, self.exchange.receive)
         return self._call(body, key_id=key_id, namespace=opened.record.metadata.namespace)
 
     async def _authorize_form(self) -> Call:
+        """Verifies a form upload's signature and policy, and returns a call whose body is its file."""
         from cloudless.agent.storage.s3.form import Form  # most gateways never need its library
 
         form = Form(self.request.headers.get("content-type", ""), self.exchange.receive)

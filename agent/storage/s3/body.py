@@ -92,6 +92,7 @@ class Body:
         raise S3Error(too_large, f"the body of this request may have at most {limit} bytes")
 
     def _decode_and_hash(self, raw: bytes) -> bytes:
+        """Removes any chunk framing from the bytes, adds the data to the digests, and returns it."""
         data = self._decoder.feed(raw) if self._decoder else raw
         if self._sha256:
             self._sha256[0].update(data)

@@ -104,6 +104,7 @@ class Call:
 
     @property
     def version_id(self) -> str:
+        """Returns the `versionId` query parameter, or "" if it is absent; raises if it is invalid."""
         version_id = self.request.query.get("versionId")
         # Checked because a deletion echoes the version id in a header.
         if version_id is not None and not (0 < len(version_id) <= 1024 and version_id.isprintable()):

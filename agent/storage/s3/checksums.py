@@ -125,6 +125,7 @@ def type_of(checksum: Checksum) -> str:
 
 
 def as_headers(checksum: Checksum | None, *, with_type: bool = True) -> dict[str, str]:
+    """Returns the response headers of a checksum, or none if it is missing or invalid."""
     if checksum is None or checksum.algorithm not in ALGORITHMS or not checksum.value.isprintable():
         return {}
     headers = {HEADER_PREFIX + checksum.algorithm.lower(): checksum.value}

@@ -75,6 +75,7 @@ class Connection(web.RequestHandler):
         self._stalled: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Records the client's address, sets a TCP user timeout, and registers the connection."""
         super().connection_made(transport)
         self._socket = transport
         self.client = str((transport.get_extra_info("peername") or ("",))[0])
@@ -85,6 +86,7 @@ class Connection(web.RequestHandler):
         self._connections.add(self)
 
     def connection_lost(self, exc: BaseException | None) -> None:
+        """Unregisters the connection, cancels its stall timer, and fails an unfinished request body."""
         self._connections.remove(self)
         if self._stalled:
             self._stalled.cancel()
@@ -110,6 +112,7 @@ class Connection(web.RequestHandler):
         self._stalled = asyncio.get_running_loop().call_later(2 * IDLE_S, self.abort)
 
     def resume_writing(self) -> None:
+        """Resumes writing, and cancels the timer for a stalled client."""
         super().resume_writing()
         if self._stalled:
             self._stalled.cancel()

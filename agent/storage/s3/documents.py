@@ -34,6 +34,7 @@ def joined(groups: Iterable[Mapping[str, Any]]) -> Markup:
 
 
 def _render_value(value: Any) -> str:
+    """Renders a value as XML: escaped text, a number or boolean, or a mapping as nested elements."""
     if isinstance(value, str):
         return value if isinstance(value, Markup) else _SPECIAL.sub(_escape, value)
     if isinstance(value, int):
@@ -64,6 +65,7 @@ class Node:
     """Wraps an XML element of a request, and rejects unknown children."""
 
     def __init__(self, element: Element, known: Collection[str]) -> None:
+        """Indexes the element's children by name, and raises NotImplemented for an unknown one."""
         self._children: dict[str, list[Element]] = {}
         for child in element:
             if (name := child.tag) not in known:
@@ -83,6 +85,7 @@ class Node:
         return Node(self._children[name][0] if name in self else Element(name), known)
 
     def texts(self, name: str) -> list[str]:
+        """Returns the texts of all children of this name, and raises if one has child elements."""
         children = self._children.get(name, ())
         if any(len(child) for child in children):
             raise malformed(f"{name} must contain text only")

@@ -110,6 +110,7 @@ class Exchange:
         self.status = error.status
 
     async def _send_head(self, response: web.StreamResponse) -> None:
+        """Sends the response's status and headers, and closes the connection after it if a body is unread."""
         if not self._http.content.is_eof():
             response.force_close()  # the client may still send the rest of its body, so no request can follow
         self.response, self.status = response, response.status

@@ -21,6 +21,7 @@ class Form:
     """Parses a form upload. Every method raises S3Error. `receive` takes the number of bytes that are enough."""
 
     def __init__(self, content_type: str, receive: Callable[[int], Awaitable[bytes]]) -> None:
+        """Creates the parser for the content type's boundary, or raises unless it is multipart/form-data."""
         kind, options = parse_options_header(content_type)
         if kind != "multipart/form-data" or not re.fullmatch("[ -~]{1,200}", boundary := options.get("boundary", "")):
             raise S3Error("PreconditionFailed", 'a POST to a bucket must be a form with enctype="multipart/form-data"')

@@ -39,6 +39,7 @@ def check(fields: Mapping[str, str], *, bucket: str, now_ms: int) -> range:
 
 
 def _meets_condition(operator: str, name: str, value: str, wanted: str) -> bool:
+    """Returns whether the value equals `wanted` or starts with it; each listed content type must."""
     if operator == "eq":
         return value == wanted
     # A browser takes the last of several types, so `image/png, text/html` must not pass for an image.

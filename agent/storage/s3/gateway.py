@@ -134,6 +134,7 @@ class S3Gateway:
 
 
 def _as_s3_error(error: Exception, operation: str, request_id: str) -> S3Error:
+    """Converts any exception to an S3 error, and logs those that are server failures."""
     if isinstance(error, S3Error):
         return error
     if isinstance(error, CloudlessError):

@@ -52,6 +52,7 @@ def parse_request(method: str, target: str, fields: Iterable[tuple[str, str]], d
 
 
 def check_names(*, bucket: str, key: str) -> None:
+    """Raises if the bucket's name is too long or not ASCII, or the key is too long."""
     if len(bucket) > _BUCKET_BYTES_MAX or not bucket.isascii():
         raise S3Error("InvalidBucketName", "a bucket name has 3 to 63 lower-case letters, digits, dots and hyphens")
     if len(key.encode()) > KEY_BYTES_MAX:
@@ -59,6 +60,7 @@ def check_names(*, bucket: str, key: str) -> None:
 
 
 def parse_query(text: str) -> dict[str, str]:
+    """Parses a query string to a dictionary, and raises if a parameter is repeated."""
     query, repeats = _split_query(text)
     if repeats:
         raise given_twice(repeats[0][0])
@@ -95,6 +97,7 @@ def decode(text: str) -> str:
 
 
 def wire_bytes(text: str) -> bytes:
+    """Encodes the text as UTF-8, restoring bytes that were decoded as surrogates."""
     return text.encode("utf-8", "surrogateescape")
 
 

@@ -80,6 +80,7 @@ class ChunkSignatures:
 
 
 def is_signed(request: Request) -> bool:
+    """Returns whether the request carries a signature in its headers or URL, without verifying it."""
     return any(_forms(request))
 
 
@@ -109,6 +110,7 @@ def form_claim(fields: Mapping[str, str]) -> Claim:
 
 
 def verify_form(claim: Claim, *, policy: str, secret: str) -> None:
+    """Raises unless the claim's signature, of version 4 or 2, is that of the form's policy."""
     expected = _sign(_signing_key(secret, claim.scope), policy) if claim.scope else _sign_v2(secret, policy)
     if not _equal(expected, claim.signature):
         raise _mismatch()
@@ -139,6 +141,7 @@ def verify(request: Request, claim: Claim, secret: str) -> ChunkSignatures | Non
 
 
 def _header_claim(request: Request, now_s: int) -> Claim:
+    """Parses the Authorization header into an unverified claim, and refuses a skewed clock."""
     algorithm, _, rest = request.headers["authorization"].partition(" ")
     if algorithm != ALGORITHM:
         raise S3Error("InvalidRequest", f"this authorization mechanism is not supported; use {ALGORITHM}")
@@ -157,6 +160,7 @@ def _header_claim(request: Request, now_s: int) -> Claim:
 
 
 def _query_claim(request: Request, now_s: int) -> Claim:
+    """Parses a version 4 presigned URL into an unverified claim, and refuses one outside its lifetime."""
     malformed = "AuthorizationQueryParametersError"
     algorithm, credential, timestamp, lifetime, names, signature = (request.query.get(n, "") for n in _V4_PARAMETERS)
     if algorithm != ALGORITHM or not (timestamp and names and signature and _SECONDS.fullmatch(lifetime)):
@@ -170,6 +174,7 @@ def _query_claim(request: Request, now_s: int) -> Claim:
 
 
 def _v2_claim(request: Request, now_s: int) -> Claim:
+    """Parses a version 2 presigned URL into an unverified claim, and refuses an expired one."""
     key_id, expires, signature = (request.query.get(name, "") for name in _V2_PARAMETERS)
     if not signature or not _SECONDS.fullmatch(expires):
         raise S3Error("AccessDenied", f"a presigned URL of version 2 needs {', '.join(_V2_PARAMETERS)}")
@@ -178,6 +183,7 @@ def _v2_claim(request: Request, now_s: int) -> Claim:
 
 
 def _check_expiry(*, expires_at_s: int, lifetime_s: int, now_s: int) -> None:
+    """Raises AccessDenied if the URL has expired, or its lifetime exceeds seven days."""
     if lifetime_s > LIFETIME_S_MAX:
         raise S3Error("AccessDenied", "a presigned URL may be valid for at most 7 days")
     if now_s >= expires_at_s:
@@ -234,6 +240,7 @@ def _verify_v4(request: Request, claim: Claim, key: bytes) -> None:
 
 
 def _verify_v2(request: Request, claim: Claim, secret: str) -> None:
+    """Moves headers given in the query into the request, and raises unless its signature matches."""
     expires = request.query["Expires"]
     _move_headers(request, _V2_PARAMETERS, _V2_HEADERS)
     headers = request.headers

@@ -187,6 +187,7 @@ class Copier:
                 pass
 
     def _write_checkpoint(self) -> None:
+        """Writes a partial snapshot of what is copied so far, and schedules the next checkpoint."""
         began_s = self.seconds()
         self._checkpoint = self._write([*self._listed, *self._known.values()], replace(self.about, partial=True))
         self._checkpoint_at_s = self.seconds() + max(CHECKPOINT_S, 10 * (self.seconds() - began_s))

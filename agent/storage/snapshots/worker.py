@@ -94,10 +94,12 @@ class _Runner:
         return msgspec.msgpack.decode(self._input.read(size), type=message_type)
 
     def send(self, **request: Any) -> None:
+        """Sends the request with the current progress to the parent process, under a lock."""
         with self._sending:
             self._socket.sendall(frame(Request(progress=self.progress, **request)))
 
     def keep_reporting(self) -> NoReturn:
+        """Sends the progress at intervals, and exits the process once the socket fails."""
         with contextlib.suppress(OSError):
             while True:
                 time.sleep(_REPORT_INTERVAL_S)
@@ -128,6 +130,7 @@ def _run(job: Job, runner: _Runner) -> int:
 
 
 def main() -> NoReturn:
+    """Receives the job, takes the snapshot at low priority, reports the outcome, and exits."""
     os.nice(10)
     with contextlib.suppress(OSError):  # if memory runs out, the kernel ends this process before any replica
         Path("/proc/self/oom_score_adj").write_text("1000")

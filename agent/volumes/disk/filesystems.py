@@ -86,6 +86,7 @@ def _why_not(kind: str) -> str:
 
 
 def choose(size_bytes: int) -> str:
+    """Returns XFS if the size is large enough and the node supports it, and otherwise ext4."""
     return XFS if size_bytes >= XFS_BYTES_MIN and not _why_not(XFS) else EXT4
 
 
@@ -97,6 +98,7 @@ def format_command(kind: str, size_bytes: int) -> tuple[str, ...]:
 
 
 def make(kind: str, image: Path) -> None:
+    """Formats the existing image file with a file system of this kind."""
     _run(*format_command(kind, image.stat().st_size), str(image))
 
 
@@ -108,6 +110,7 @@ def check(kind: str, device: str, *, force: bool = False) -> None:
 
 
 def mount(kind: str, device: str, target: Path) -> None:
+    """Mounts the device at the target with nosuid, nodev and the options of its kind."""
     linux.mount(device, target, XFS if kind == POOL else kind, flags=_MS_NOSUID | _MS_NODEV, options=_OPTIONS[kind])
 
 
@@ -123,6 +126,7 @@ def unmount(target: Path, *, detach: bool = False) -> None:
 
 
 def is_mounted(target: Path) -> bool:
+    """Returns whether the target is on another device than its parent, or answers with EIO."""
     try:
         return target.stat().st_dev != target.parent.stat().st_dev
     except FileNotFoundError:

@@ -36,6 +36,7 @@ def create(directory: Path) -> Path:
 
 
 def allocate(image: Path, size_bytes: int, *, start: int = 0) -> None:
+    """Reserves disk blocks in the existing image and syncs it; a failure restores its length."""
     with image.open("r+b", buffering=0) as file:
         before_bytes = os.fstat(file.fileno()).st_size
         try:
@@ -74,11 +75,13 @@ def mount(directory: Path, filesystem: str, *, new: bool = False, probe: str = D
 
 
 def unmount(directory: Path) -> None:
+    """Lazily unmounts the directory's mapped mounts and then its image."""
     for target in (*directory.glob(f"{MAPPED}/*"), directory / MOUNT):
         filesystems.unmount(target, detach=True)
 
 
 def remove(directory: Path) -> None:
+    """Unmounts the image and deletes the whole directory, if it exists."""
     if directory.exists():
         unmount(directory)
         remove_tree(directory)

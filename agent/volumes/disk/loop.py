@@ -73,6 +73,7 @@ def _open_existing(image: Path) -> tuple[str, int] | None:
 
 
 def _attach(image: Path) -> tuple[str, int]:
+    """Locks the image, attaches it to a free loop device, and returns its path and descriptor."""
     with image.open("r+b", buffering=0) as file, open(CONTROL, "r+b", buffering=0) as control:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -107,6 +108,7 @@ def _free_number(control: int) -> int:
 
 
 def _configure(descriptor: int) -> None:
+    """Sets autoclear, the block size and, if possible, direct I/O; detaches the device on failure."""
     try:
         fcntl.ioctl(descriptor, _SET_STATUS, _STATUS.pack(0, 0, 0, 0, 0, 0, 0, 0, _AUTOCLEAR, b"", b"", b"", 0, 0))
         fcntl.ioctl(descriptor, _SET_BLOCK_SIZE, BLOCK_BYTES)
@@ -119,6 +121,7 @@ def _configure(descriptor: int) -> None:
 
 
 def _open_device(name: str) -> tuple[str, int]:
+    """Returns the device's path and an open descriptor, creating its node in /dev if it is missing."""
     path = f"/dev/{name}"
     if not os.path.exists(path):  # the /dev of a container does not show devices that were added after its start
         major, minor = Path(f"/sys/block/{name}/dev").read_text().split(":")

@@ -67,6 +67,7 @@ def create(directory: Path, volume: AssignedVolume, access: Access | None) -> Pa
 
 
 def is_used_by(directory: Path) -> bool:
+    """Returns whether the volume's directory has a record of an image on another disk."""
     return (directory / _RECORD).exists()
 
 

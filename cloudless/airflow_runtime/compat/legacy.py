@@ -26,6 +26,7 @@ _RULES = {"dummy": "always", "none_failed_or_skipped": "none_failed_min_one_succ
 
 
 def install() -> None:
+    """Patches Airflow's imports, DAGs and operators to accept the forms of Airflow 1 and 2."""
     version = os.environ.get(WRITTEN_FOR, "")
     adapters: dict[str, Any] = {"airflow.task.trigger_rule": _add_rules, DagRun.__module__: _add_rules}
     adapters["airflow.providers.common.sql.hooks.sql"] = _add_frames
@@ -151,6 +152,7 @@ def _adapt_variables() -> None:
 
 
 def _add_attributes() -> None:
+    """Adds `execution_date`, `external_trigger` and `schedule_interval` to Airflow's classes."""
     DagRun.execution_date = property(lambda run: run.logical_date)
     DagRun.external_trigger = property(lambda run: run.run_type in ("manual", "operator_triggered"))
     instance = task_runner.RuntimeTaskInstance
@@ -194,6 +196,7 @@ def _previous_success(run: Any) -> object:
 
 
 def _events_by_uri(run: Any) -> dict[str, list[object]]:
+    """Returns the asset events that the run has consumed, grouped by their asset's URI."""
     events = run.consumed_asset_events
     return {
         uri: [event for event in events if event.asset.uri == uri] for uri in (source.asset.uri for source in events)

@@ -119,6 +119,7 @@ _CHANGED = {*_LOST, *_REPLACED, *_EAGER}
 
 
 def days_ago(n: int, hour: int = 0, minute: int = 0, second: int = 0, microsecond: int = 0) -> Any:
+    """Returns the UTC time `n` days before today, at the given time of day, by default midnight."""
     return pendulum.now("UTC").at(hour, minute, second, microsecond) - timedelta(days=n)
 
 

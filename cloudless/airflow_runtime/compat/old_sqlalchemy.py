@@ -14,6 +14,7 @@ _CHANGING = re.compile(r"\s*(UPDATE|INSERT|CREATE|DELETE|DROP|ALTER|GRANT|REVOKE
 
 
 def adapt(sqlalchemy: Any) -> None:
+    """Patches SQLAlchemy with 1.4's autocommit, plain SQL, `Engine.execute` and rows indexed by name."""
     connection, create = sqlalchemy.Connection, sqlalchemy.create_engine
     execute, begin, autobegin = connection.execute, connection.begin, connection._autobegin
 

@@ -21,6 +21,7 @@ def listen(supervisor: object) -> None:
 
 
 def _serve(link: socket.socket, supervisor: Any) -> None:
+    """Answers the child's framed requests until the socket closes, passing stdout for its logs."""
     while header := link.recv(4, socket.MSG_WAITALL):
         data = link.recv(int.from_bytes(header, "big"), socket.MSG_WAITALL)
         frame = msgspec.msgpack.decode(data, type=comms._RequestFrame)
@@ -32,6 +33,7 @@ def _serve(link: socket.socket, supervisor: Any) -> None:
 
 
 def _answer(frame: Any, supervisor: Any) -> Any:
+    """Passes the request to the supervisor, and returns a response frame with its answer or error."""
     try:
         answer = supervisor.send(getattr(comms, frame.body["type"]).model_validate(frame.body))
     except Exception as error:  # the child raises it

@@ -41,6 +41,7 @@ def _orders(value: object) -> Iterator[list[int]]:
 
 
 def _restored(value: object, orders: Iterator[list[int]]) -> object:
+    """Returns a copy with each dict's keys in the recorded order; a mismatch raises ValueError."""
     if isinstance(value, list):
         return [_restored(item, orders) for item in value]
     if not isinstance(value, dict):

@@ -37,6 +37,7 @@ def _selected(request: Any, own: Any) -> list[Any]:
 
 
 def _lacks_timetable(dag_id: str) -> bool:
+    """Returns the fabric's `lacks_timetable` flag of the DAG, or False if it is not listed."""
     try:
         return bool(fabric.call("Airflow", "ListDags", name=dag_id).dags[0].lacks_timetable)
     except LookupError:
@@ -68,6 +69,7 @@ def get_ti_count(request: Any, own: Any) -> object:
 
 
 def get_task_states(request: Any, own: Any) -> object:
+    """Returns the states of the selected task instances, by run id and then by task and map index."""
     states = {
         run.run_id: {
             ti.task_id + (f"_{ti.map_index}" if ti.map_index >= 0 else ""): ti.state or None
@@ -125,6 +127,7 @@ def earlier(own: Any, *conditions: Any, limit: int = 1) -> list[Any]:
 
 
 def _dag_run(found: Any, own: Any) -> Any:
+    """Converts a run that the fabric has listed into Airflow's DagRun."""
     run = found.run
     times = {"start_date": _time(run.started_ms), "end_date": _time(run.ended_ms)}
     stored = (run.logical_date_ms, run.interval_start_ms, run.interval_end_ms) if run.logical_date_ms else ()
@@ -138,6 +141,7 @@ def get_previous_dag_run(request: Any, own: Any) -> object:
 
 
 def get_prev_successful_dag_run(_: Any, own: Any) -> object:
+    """Returns the data interval, start and end of the previous successful run; empty without one."""
     found, names = (
         earlier(own, ("state", "eq", ["success"])),
         {"data_interval_start", "data_interval_end", "start_date", "end_date"},

@@ -55,6 +55,7 @@ class Settings:
         raise NotImplementedError(f"Airflow's request {type(request).__name__} is not supported here")
 
     def get_variable(self, request: Any) -> Any:
+        """Returns the variable, preferring a value set at import, or a not-found error response."""
         if (value := _SET_AT_IMPORT.get(request.key, self.variables.get(request.key))) is None:
             return comms.ErrorResponse(error=ErrorType.VARIABLE_NOT_FOUND)
         return comms.VariableResult(key=request.key, value=value)
@@ -63,10 +64,12 @@ class Settings:
         _SET_AT_IMPORT[request.key] = request.value or ""
 
     def get_variable_keys(self, request: Any) -> Any:
+        """Returns one page of the variable names with the prefix, and their total number."""
         keys = [name for name in self.variables.names() if name.startswith(request.prefix or "")]
         return comms.VariableKeysResult(keys=keys[request.offset :][: request.limit], total_entries=len(keys))
 
     def get_connection(self, request: Any) -> Any:
+        """Returns the connection from its URI or JSON in the environment, or a not-found response."""
         from airflow.sdk import Connection
 
         default = _OF_AIRFLOW_2.get(request.conn_id, "") if WRITTEN_FOR in os.environ else ""
@@ -167,6 +170,7 @@ class Supervisor(Settings):
         return comms.XComCountResponse(len=len(self.stored_xcoms(request)))
 
     def get_xcom_sequence_item(self, request: Any) -> Any:
+        """Returns the XCom at the offset among a task's values, or a not-found error response."""
         try:
             stored = list(self.stored_xcoms(request).values())[request.offset]
         except IndexError:
@@ -178,6 +182,7 @@ class Supervisor(Settings):
         return comms.XComSequenceSliceResult(root=[xcoms.value_of(value, self.root) for value in values])
 
     def set_xcom(self, request: Any) -> None:
+        """Puts the XCom into the step's output, and moves large values to the workspace to fit."""
         self.output["xcom"][request.key] = request.value
         if WRITTEN_FOR in os.environ:
             self.output.setdefault("pushed", {})[request.key] = round(time.time(), 3)
@@ -229,6 +234,7 @@ class Supervisor(Settings):
         self.output |= {"method": request.next_method, "arguments": request.next_kwargs or {}}
 
     def get_ti_count(self, request: Any) -> Any:
+        """Answers for the task's own instances from its input, and forwards any other request."""
         if (request.task_ids, request.run_ids, request.states) == ([self.task_id], [self.run.run_id], None):
             return comms.TICount(count=self.given.get("count", 1))
         return self._forward("get_ti_count", request)
@@ -245,6 +251,7 @@ class Supervisor(Settings):
         return comms.AssetsByAliasResult(assets=[])
 
     def _asset(self, request: Any) -> Any:
+        """Returns the task's asset with the name or URI, or makes one up from it if none matches."""
         wanted = getattr(request, "name", None) or request.uri
         name, uri = next((asset for asset in self.given.get("assets", ()) if wanted in asset), (wanted, wanted))
         return comms.AssetResult(name=name, uri=uri, group="asset", extra={})

@@ -23,6 +23,7 @@ class Variables:
         self._known: dict[str, str | None] = dict(data or {})  # also the task's own writes, which the files get later
 
     def get(self, name: str) -> str | None:
+        """Returns the variable from the environment, the known values or its file, or else None."""
         key = variable_key(name)
         if (value := os.environ.get(_PREFIX + key)) is not None:
             return value

@@ -29,6 +29,7 @@ class XComGone(LookupError):
 
 
 def size(value: object) -> int:
+    """Returns the length of the value's encoded form."""
     return len(_encoded(value))
 
 

@@ -90,6 +90,7 @@ class _Watch:
         return None if self._wait.is_leaving else task.result()
 
     async def _first_event(self) -> object:
+        """Runs the trigger until its first event and returns that, always cleaning the trigger up."""
         try:
             return await anext(self._trigger.run())
         finally:

@@ -130,6 +130,7 @@ def _reader(cls: type, descriptor: Any) -> _Read:
 
 
 def _oneof_writer(oneof: Field) -> _Write:
+    """Returns a function that writes a value into the oneof's member for its class."""
     writers = {part.cls: (part.name, _writer(part.cls, part.descriptor.message_type)) for part in oneof.parts}
 
     def write_oneof(value: object, message: Any) -> None:
@@ -142,6 +143,7 @@ def _oneof_writer(oneof: Field) -> _Write:
 
 
 def _oneof_reader(oneof: Field) -> _Read:
+    """Returns a function that converts the oneof's set member, or gives None if none is set."""
     readers = {part.name: _reader(part.cls, part.descriptor.message_type) for part in oneof.parts}
 
     def read_oneof(message: Any) -> object:

@@ -66,6 +66,7 @@ def fill(value: Any, message: Message) -> None:
 
 
 def from_proto(message: Message, cls: type[D]) -> D:
+    """Converts the message to an instance of the class, with the C codec if it can."""
     codec = codec_of(cls, type(message))
     value: D | None = codec.decode(message.SerializeToString()) if codec is not None else None
     return value if value is not None else by_field.from_proto(message, cls)

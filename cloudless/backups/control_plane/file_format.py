@@ -128,6 +128,7 @@ def _file_section(name: str, path: Path) -> Iterator[bytes]:
 
 
 def size_bytes(info: BackupInfo, state: bytes, identity: Mapping[str, bytes], tables: Path | None = None) -> int:
+    """Returns the exact size that the backup file with these contents would have."""
     sections = sum(len(_section_head(name, 0)) + len(data) + _DIGEST_BYTES for name, data in _sections(state, identity))
     if tables is not None:
         sections += len(_section_head(TABLES, 0)) + tables.stat().st_size + _DIGEST_BYTES
@@ -135,6 +136,7 @@ def size_bytes(info: BackupInfo, state: bytes, identity: Mapping[str, bytes], ta
 
 
 def encode_header(info: BackupInfo) -> bytes:
+    """Returns the backup's info as compact JSON with sorted keys."""
     return json.dumps(dataclasses.asdict(info), sort_keys=True, separators=(",", ":")).encode()
 
 
@@ -150,6 +152,7 @@ def _sections(state: bytes, identity: Mapping[str, bytes]) -> Iterator[tuple[str
 
 
 def _section_head(name: str, length: int) -> bytes:
+    """Returns the bytes that start a section: its length-prefixed name, and the length of its data."""
     encoded = name.encode()
     return _NAME.pack(len(encoded)) + encoded + _LENGTH.pack(length)
 
@@ -426,6 +429,7 @@ def _read_section(name: str, reader: _Reader, open_section: Callable[[str, int],
 
 
 def _opened(path: Path) -> BinaryIO:
+    """Opens the backup for reading, and raises NotFound if it does not exist."""
     try:
         return path.open("rb")
     except FileNotFoundError:
@@ -433,6 +437,7 @@ def _opened(path: Path) -> BinaryIO:
 
 
 def _close_durably(writing: list[BinaryIO]) -> None:
+    """Flushes, syncs and closes each file, and empties the list."""
     while writing:
         file = writing.pop()
         with file:

@@ -108,6 +108,7 @@ class NodeSource:
                 yield self._file(link)
 
     def _file(self, link: ssl.SSLSocket) -> Iterator[bytes]:
+        """Reads a length from the connection, and yields that many bytes in pieces."""
         with _translating_errors(self.address):
             yield from _pieces(link, _read_length(link))
 
@@ -131,6 +132,7 @@ def _connected(address: str, key: RecoveryKey) -> Iterator[tuple[ssl.SSLSocket, 
 
 @contextmanager
 def _translating_errors(address: str) -> Iterator[None]:
+    """Raises PermissionDenied for a rejected recovery key, and Unavailable for other link errors."""
     try:
         yield
     except (OSError, EOFError, ValueError, OverflowError, DecodeError) as error:
@@ -148,6 +150,7 @@ def _translating_errors(address: str) -> Iterator[None]:
 
 
 def _context(protocol: ssl._SSLMethod, chain_and_key_pem: bytes) -> ssl.SSLContext:
+    """Returns a TLS 1.3 context that presents the given certificate chain and key."""
     context = ssl.SSLContext(protocol)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     load_pem(context, chain_and_key_pem)
@@ -172,6 +175,7 @@ def _send(link: ssl.SSLSocket, message: bytes) -> None:
 
 
 def _read_message(link: ssl.SSLSocket) -> bytes:
+    """Reads one length-prefixed message, and raises ValueError if it is too long."""
     if (length := _read_length(link)) > _MESSAGE_BYTES_MAX:
         raise ValueError("its message is too long")
     return b"".join(_pieces(link, length))

@@ -112,5 +112,6 @@ class RecoveryKey:
         )
 
     def _derive(self, purpose: str) -> bytes:
+        """Returns a key for the purpose, derived from the secret with HKDF-SHA256."""
         info = f"cloudless recovery key 1, {purpose}".encode()
         return HKDF(hashes.SHA256(), length=KEY_BYTES, salt=None, info=info).derive(self._secret)

@@ -113,6 +113,7 @@ def _variables(credentials_file: Path, required: tuple[str, ...]) -> list[str]:
 
 
 def encrypt(pieces: Iterable[bytes], password: str) -> Iterator[bytes]:
+    """Yields a random header, and then the data in blocks that are encrypted with the password."""
     header = _MAGIC + os.urandom(_HEADER_BYTES - len(_MAGIC))
     cipher = _cipher(password, header)
     yield header

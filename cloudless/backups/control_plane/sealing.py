@@ -65,12 +65,14 @@ def unseal(pieces: Iterable[bytes], key: RecoveryKey, name: str) -> Iterator[byt
 
 
 def _compressed(pieces: Iterable[bytes]) -> Iterator[bytes]:
+    """Yields the pieces compressed into one Zstandard frame."""
     frame = zstd.ZstdCompressor(level=1)
     yield from map(frame.compress, pieces)
     yield frame.flush()
 
 
 def _cipher(shared: bytes, key: SealingKey, header: bytes, name: str) -> ChaCha20Poly1305:
+    """Returns the cipher for one file, keyed by HKDF from the shared secret, header and name."""
     info = header + key.public_key + name.encode()
     return ChaCha20Poly1305(HKDF(hashes.SHA256(), KEY_BYTES, salt=key.authentication_key, info=info).derive(shared))
 

@@ -45,6 +45,7 @@ def copy_of(info: BackupInfo, fabric: str) -> Copy:
 
 
 def parse(name: str) -> Copy | None:
+    """Returns the copy that an object's name stands for, or None for any other name."""
     return Copy(int(match[3]), match[1], match[2]) if (match := _NAME.fullmatch(name)) else None
 
 

@@ -52,6 +52,7 @@ class ControlPlane(Data):
     """Describes the coordinators' state: resources, secrets, runs, and the metadata and keys of all objects."""
 
     def __init__(self, statuses: Sequence[control_pb2.GetStatusResponse]) -> None:
+        """Builds the control plane's protection report from the coordinators' backups and failures."""
         self._coordinators = {status.coordinator_id for status in statuses}
         self._in_etcd = any(status.store_engine == "etcd" for status in statuses)
         self._copies = [_backup(status, copy, statuses) for status in statuses for copy in status.backup_copies]
@@ -113,6 +114,7 @@ class ObjectStore:
 
     @classmethod
     def of(cls, facts: Facts, control_plane: ControlPlane) -> ObjectStore:
+        """Indexes the holders and the buckets' health from the facts; both are empty without storage."""
         if facts.storage is None:
             return cls(control_plane)
         holders = {holder.node_id: holder for holder in facts.storage.holders}
@@ -227,6 +229,7 @@ class Volume(Data):
         ]
 
     def _on_node(self, kind: str, node_id: str, current_at_ms: int) -> pb.DataCopy:
+        """Returns the message for a copy on the node, with the time since which that is unreachable."""
         since_ms = self._away.get(node_id, 0)
         return pb.DataCopy(kind=kind, place=node_id, current_at_ms=current_at_ms, unreachable_since_ms=since_ms)
 
@@ -301,6 +304,7 @@ class Unmanaged(Data):
 
 class Bucket(Data):
     def __init__(self, bucket: bucket_pb2.Bucket, store: ObjectStore, *, awaits_take_over: bool) -> None:
+        """Builds the bucket's protection report: its spread, snapshot, schedule and next step."""
         self._store, taken, policy = store, bucket.snapshots, bucket.spec.snapshots
         self._is_empty = not (bucket.status.objects or bucket.status.versions)
         namespace, name = bucket.metadata.namespace, bucket.metadata.name

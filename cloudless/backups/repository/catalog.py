@@ -73,6 +73,7 @@ class _Below:
         return self.objects.get(self.directory + name, bytes_max=bytes_max, offset=offset)
 
     def sizes(self, prefix: str = "") -> dict[str, int]:
+        """Returns the sizes of the objects with the prefix, by their names relative to the directory."""
         found = self.objects.sizes(self.directory + prefix)
         return {name.removeprefix(self.directory): size for name, size in found.items()}
 

@@ -34,6 +34,7 @@ _SAMPLE_BYTES: Final = 8192
 
 
 def name_of(chunk: bytes) -> bytes:
+    """Returns the raw BLAKE3 digest of the chunk's bytes."""
     return blake3(chunk).digest()
 
 
@@ -45,6 +46,7 @@ class ChunkCipher:
         self._key_key = blake3(data_key, derive_key_context="cloudless chunk key v1").digest()
 
     def encrypt(self, data: bytes) -> bytes:
+        """Encodes and encrypts the data deterministically, and returns it after its header."""
         payload = _encode(data)
         header = _FORMAT + blake3(payload, key=self._seed_key).digest()
         return header + self._cipher(header).encrypt(_NONCE, payload, header)

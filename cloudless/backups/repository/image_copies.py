@@ -31,6 +31,7 @@ class ImageRepository(Repository):
         return (data[start : start + CHUNK_BYTES] for start in range(0, len(data), CHUNK_BYTES))
 
     def newest_roots(self) -> Iterator[Root]:
+        """Yields the roots of a limited number of the latest snapshots, newest first, except corrupt ones."""
         for reference in self.references()[: -_SEARCHED_MAX - 1 : -1]:
             with contextlib.suppress(Corrupt):
                 yield self.root(reference)
@@ -51,6 +52,7 @@ class ImageWriter(SnapshotWriter):
     earlier copies have uploaded."""
 
     def __init__(self, repository: ImageRepository, *, now_ms: int) -> None:
+        """Starts a snapshot with an id above all others, and indexes the blobs that recent ones store."""
         super().__init__(repository, max([now_ms, *(reference.id + 1 for reference in repository.references())]))
         self.blobs: dict[str, Sequence[Piece]] = {}
         self.stored: dict[str, Sequence[Piece]] = {}

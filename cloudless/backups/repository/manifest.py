@@ -83,6 +83,7 @@ def damaged(cause: str) -> Corrupt:
 
 
 def encode(entries: Iterable[Entry], locations: Mapping[str, Location]) -> Iterator[bytes]:
+    """Yields one JSON line for each entry, with the locations of its chunks."""
     for entry in entries:
         line: dict[str, Any] = {"d": len(entry.parents), "n": _text(entry.name)}
         if entry.link is not None:
@@ -100,6 +101,7 @@ def encode(entries: Iterable[Entry], locations: Mapping[str, Location]) -> Itera
 
 
 def encode_pieces(pieces: Iterable[Piece], locations: Mapping[str, Location]) -> list[list[int | str]]:
+    """Returns for each piece a flat list of its fields followed by its chunk's location."""
     return [[*piece, *locations[piece.id]] for piece in pieces]
 
 
@@ -150,6 +152,7 @@ def number(value: object, most: int, *, least: int = 0) -> int:
 
 
 def _entry(fields: Any, parents: Parents, earlier: Sequence[Entry], locations: dict[str, Location]) -> Entry:
+    """Validates one decoded line of the file list, and returns its entry or raises an error."""
     name = _string(fields["n"], 255)
     if b"/" in name or name in (b".", b".."):
         raise ValueError

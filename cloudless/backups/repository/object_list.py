@@ -36,6 +36,7 @@ class Listed(NamedTuple):
 
 
 def encode(listed: Iterable[Listed], locations: Mapping[str, Location]) -> Iterator[bytes]:
+    """Yields one JSON line for each object version, with the locations of its chunks."""
     for version, pieces in listed:
         fields = msgspec.to_builtins(version) | ({"c": manifest.encode_pieces(pieces, locations)} if pieces else {})
         yield msgspec.json.encode(fields) + b"\n"

@@ -269,12 +269,14 @@ class Repository:
         return plain
 
     def _decrypt(self, chunk: bytes, size: int, source: str) -> bytes:
+        """Decrypts a chunk, and raises Corrupt, naming the source, if it was altered."""
         try:
             return self.cipher.decrypt(chunk, size)
         except Corrupt:
             raise damaged(f"{source} was altered, or written with another key") from None
 
     def _get(self, name: str, bytes_max: int, offset: int | None = None) -> bytes:
+        """Reads an object or a range of it, and raises Corrupt if it is missing or too short."""
         try:
             return self.objects.get(name, bytes_max=bytes_max, offset=offset)
         except NotFound:
@@ -286,6 +288,7 @@ class Repository:
 
 
 def _decode_lines(lines: Sequence[bytes]) -> list[Line]:
+    """Decodes the JSON lines of a file list, and raises Corrupt if any is invalid."""
     with contextlib.suppress(msgspec.DecodeError, *_INVALID):  # unlike json, it refuses a lone surrogate in a name
         return list(map(msgspec.json.Decoder(Line).decode, lines))
     try:

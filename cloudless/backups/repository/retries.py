@@ -34,11 +34,13 @@ class RetryingObjects:
         self._lock = threading.Lock()
 
     def put(self, name: str, data: bytes) -> None:
+        """Stores the object with retries, and counts its bytes as progress unless `reading` is set."""
         self._retried(lambda: self.objects.put(name, data))
         if not self.reading:
             self._count(data)
 
     def get(self, name: str, *, bytes_max: int, offset: int | None = None) -> bytes:
+        """Reads the object with retries, and counts its bytes as progress if `reading` is set."""
         data = self._retried(lambda: self.objects.get(name, bytes_max=bytes_max, offset=offset))
         if self.reading:
             self._count(data)
@@ -56,6 +58,7 @@ class RetryingObjects:
             self.progress.transferred_bytes += len(data)
 
     def _retried(self, request: Callable[[], T]) -> T:
+        """Returns the request's result, retrying outages and denials with backoff for a limited time."""
         started_s, backoff = time.monotonic(), Backoff(first_s=0.25, max_s=5.0)
         while True:
             try:

@@ -82,6 +82,7 @@ def _file(header: tarstream.Entry, entry: Entry, contents: Iterator[bytes | None
 
 
 def _header(entry: Entry, entries: Sequence[Entry]) -> tarstream.Entry:
+    """Returns the tar entry for a snapshot's entry; a hard link takes its target's metadata."""
     inode = entry if entry.link is None else entries[entry.link]
     kind = _KINDS.get(stat.S_IFMT(entry.mode), Kind.OTHER) if entry.link is None else Kind.HARDLINK
     return tarstream.Entry(

@@ -28,6 +28,7 @@ class Invoker:
     """Fills a batch's command for each item. Raises InvalidArgument for a command that cannot be filled."""
 
     def __init__(self, each: BatchCommand) -> None:
+        """Parses the command into a template, and raises InvalidArgument if its form is unknown."""
         if each.form and each.form not in value_lists.FORMS:
             remedy = f"use one of {', '.join(value_lists.FORMS)}, or upgrade"
             raise InvalidArgument(f"the form {each.form[:40]!r} is unknown", reason="BadCommand", remedy=remedy)
@@ -73,6 +74,7 @@ class Invoker:
             template.check(value)
 
     def invocation(self, text: str, rows: Rows, number: int) -> Invocation:
+        """Checks an item's values, and returns the filled command with its placeholders' variables."""
         self.check(text, rows)
         _, template = self._expanded(len(values := self._values(text, rows)))
         meanings = self._meanings(values, number, SLOT)

@@ -40,6 +40,7 @@ def marked(command: Sequence[str], columns: Sequence[str]) -> list[str]:
 
 
 def positions_in(command: Sequence[str], columns: Sequence[str]) -> set[int]:
+    """Returns the positions of the values that the command's placeholders refer to."""
     return {int(found[1]) for word in marked(command, columns) for found in _ONE.finditer(word)}
 
 

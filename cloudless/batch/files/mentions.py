@@ -49,6 +49,7 @@ def in_command(words: Sequence[str]) -> Iterator[Mention]:
 
 
 def _mentions_in_word(word: str, before: str) -> Iterator[Mention]:
+    """Yields the paths that a word may name: all of it, and its part after `=`, `-X` or `@`."""
     name, _, value = word.partition("=")
     found = [(word, before), (value, name), (word[2:] if re.match(r"-\w", word) else word.removeprefix("@"), word[:2])]
     for text, flag in dict(reversed(found)).items():
@@ -62,6 +63,7 @@ def _unquoted(token: str) -> str:
 
 
 def _mentions_in_shell_code(text: str) -> Iterator[Mention]:
+    """Yields the possible paths in shell code, including glob matches and names in quoted code."""
     for before, token in itertools.pairwise(("", *_TOKEN.findall(text))):
         word = _unquoted(token)
         yield from _mentions_in_word(word, before)
@@ -104,6 +106,7 @@ def without_other_appends(script: str, name: str) -> str:
 
 
 def is_script(path: Path) -> bool:
+    """Returns whether the file has a script's suffix or starts with `#!`."""
     if path.suffix.lower() in (".py", *_SCRIPT_SUFFIXES):
         return True
     with path.open("rb") as file:
@@ -111,6 +114,7 @@ def is_script(path: Path) -> bool:
 
 
 def is_python(path: Path) -> bool:
+    """Returns whether the file ends in `.py`, or has no suffix and a `#!` line that names Python."""
     with path.open("rb") as file:
         return path.suffix == ".py" or (not path.suffix and bool(re.match(rb"#!.*\bpython", file.readline(200))))
 
@@ -129,6 +133,7 @@ def in_script(script: Path) -> Iterator[Mention]:
 
 
 def _mentions_in_other_script(script: Path) -> Iterator[Mention]:
+    """Yields the possible paths in a script, read line by line as shell code without comments."""
     for line in re.sub(r"(?m)(^|\s)#.*", " ", text_of(script)).splitlines():
         # What follows `$DIR/` or `$(dirname "$0")/` is usually beside the script.
         line = re.sub(r"""(?!\$\{?HOME)\$(\w+|\{[^{}]*\}|\([^()]*\))(?="?/)""", ".", line)
@@ -139,6 +144,7 @@ def _mentions_in_other_script(script: Path) -> Iterator[Mention]:
 
 
 def _mentions_in_python(script: Path) -> Iterator[Mention]:
+    """Yields the string literals of a Python script that may be paths, marking likely outputs."""
     nodes = _nodes(script)
     # A name that a script compares with, or keeps in a list of files to skip, is not one that it opens.
     unused = {id(inner) for node in nodes if _only_tests_names(node) for inner in ast.iter_child_nodes(node)}
@@ -176,6 +182,7 @@ def imports_of(script: Path) -> set[str]:
 
 
 def text_of(script: Path) -> str:
+    """Returns up to the first 4 MiB of the script as text; an unreadable file raises OSError."""
     with script.open("rb") as file:
         return file.read(_SOURCE_BYTES_MAX).decode(errors="replace")
 

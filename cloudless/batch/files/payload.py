@@ -290,6 +290,7 @@ def _check_line_ends(script: Path) -> None:
 
 
 def _interpreter_of(script: Path) -> list[str]:
+    """Returns the program and optional argument of the script's `#!` line, or `sh` without one."""
     with script.open("rb") as file:
         line = file.readline(256)
     return line[2:].decode(errors="replace").strip().split(maxsplit=1) if line.startswith(b"#!") else ["sh"]

@@ -50,6 +50,7 @@ class Tree:
         self.files[view_path(path)] = os.path.abspath(path)
 
     def add_listed(self, entries: Iterable[os.DirEntry[str]]) -> None:
+        """Adds the listed entries to the tree; a directory is added without its contents."""
         for entry in entries:
             if entry.is_dir():
                 self.directories.add(entry.path)
@@ -163,6 +164,7 @@ def shrinks(data: bytes | bytearray) -> bool:
 
 
 def digest_of(path: str | Path) -> str:
+    """Returns the first 32 hex digits of the SHA-256 of the file's contents."""
     with open(path, "rb") as file:
         return hashlib.file_digest(file, "sha256").hexdigest()[:32]
 

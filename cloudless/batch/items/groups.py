@@ -22,6 +22,7 @@ Groups: TypeAlias = list[tuple[Row, ...]]
 
 
 def of_size(rows: Sequence[Row], size: int) -> Groups:
+    """Splits the rows into consecutive groups of `size`, of which the last may be shorter."""
     return [tuple(rows[at : at + size]) for at in range(0, len(rows), size)]
 
 
@@ -60,6 +61,7 @@ class Record:
         self.path = directory / f"groups-{hashlib.sha256(msgspec.json.encode(identity)).hexdigest()[:16]}"
 
     def read(self) -> Groups:
+        """Returns the saved groups, or an empty list if the file is missing or corrupt."""
         with contextlib.suppress(FileNotFoundError, msgspec.DecodeError):
             return msgspec.json.decode(self.path.read_bytes(), type=Groups)
         return []

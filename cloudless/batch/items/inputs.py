@@ -134,6 +134,7 @@ def size_of(values: Iterable[str]) -> int:
 
 
 def _input_from_values(given: Values, number: int) -> Input:
+    """Builds one input from several values, refusing invalid ones and too many or too large ones."""
     values = [value for row in given.rows for value in row]
     for value in values:
         _check_text(value, number)
@@ -151,6 +152,7 @@ def block_name(number: int) -> str:
 
 
 def _input_of(given: Given, number: int) -> Input:
+    """Validates a string, path, object, block or set of values, and returns it as a named input."""
     if isinstance(given, Values):
         return _input_from_values(given, number)
     if isinstance(given, Block):

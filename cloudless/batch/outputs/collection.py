@@ -272,6 +272,7 @@ class Collector:
 
 
 def _last_lines(path: Path | None, count: int = LAST_LINES) -> tuple[str, ...]:
+    """Returns the last non-blank lines of the file's final 64 KiB, each truncated; none for None."""
     if path is None:
         return ()
     with path.open("rb") as file:

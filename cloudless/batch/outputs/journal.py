@@ -37,6 +37,7 @@ class Journal(Generic[L]):
     messages name. Raises OSError, and FailedPrecondition. Call `close` when done."""
 
     def __init__(self, directory: Path, kind: type[L], *, about: Path) -> None:
+        """Opens or creates the journal, locks and loads it, and empties the staging directory."""
         self.directory, self.batch, self._kind, self._about = directory, "", kind, about
         self.is_of_0_3 = False
         self.lines: list[L] = []  # those that it had when it was opened, other than digests
@@ -54,6 +55,7 @@ class Journal(Generic[L]):
         self._staging.mkdir()
 
     def _lock(self) -> None:
+        """Locks the journal, except on Windows, and raises FailedPrecondition if another batch has it."""
         if sys.platform != "win32":
             import fcntl
 
@@ -66,6 +68,7 @@ class Journal(Generic[L]):
                 ) from None
 
     def _load(self) -> None:
+        """Loads the journal's intact lines, refuses a newer format, and prepares the file for appends."""
         self._file.seek(0)
         text = b""
         for text in self._file:

@@ -57,6 +57,7 @@ class MergeJournal:
     """Records the merges of one command. Raises OSError, and FailedPrecondition. Call `close` when done."""
 
     def __init__(self, directory: Path) -> None:
+        """Opens and locks the journal in the directory, and replays its lines into memory."""
         self.journal = Journal(directory, _Line, about=Path.cwd())
         self.writes: dict[str, Write] = {}
         self.shared: Mapping[str, str] = {}
@@ -101,10 +102,12 @@ class MergeJournal:
         }
 
     def _record(self, line: _Line) -> None:
+        """Appends the line to the journal and applies it to the state in memory."""
         self.journal.record([line])
         self._learn(line)
 
     def record(self, planned: Planned, wrote: Mapping[str, tuple[str, str]], *, printed: bool) -> None:
+        """Appends a line for a merged item: the files it got, those it wrote, and whether it printed."""
         given = {_encoded(path): digest for path, digest in planned.given.items()}
         changes = {_encoded(path): states for path, states in wrote.items()}
         item, key, source = planned.item.name, planned.key, planned.source

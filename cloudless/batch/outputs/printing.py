@@ -74,6 +74,7 @@ class Printer(Observer):
             self._print_due()
 
     def _print_due(self) -> None:
+        """Prints the outputs of ended items in input order, up to the first item that has not ended."""
         while self._due and self._due[0] in self._ended:
             item = self._items[number := self._due.popleft()]
             values = " ".join(value for row in item.rows for value in row) if item.rows or item.block else item.text
@@ -98,6 +99,7 @@ class Printer(Observer):
 
 
 def _read(file: BinaryIO, size: int) -> Iterator[bytes]:
+    """Yields up to `size` bytes in chunks, from the file's current position."""
     while data := file.read(min(size, _CHUNK_BYTES)):
         size -= len(data)
         yield data

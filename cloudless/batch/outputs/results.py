@@ -51,6 +51,7 @@ class Results:
         self._syncing = ThreadPoolExecutor(_SYNCS_AT_ONCE)
 
     def close(self) -> None:
+        """Waits for pending syncs, and closes the journal."""
         self._syncing.shutdown()
         self.journal.close()
 
@@ -90,6 +91,7 @@ class Results:
             os.rename(staged.directory, self.root / line.result)
 
     def _record(self, lines: Sequence[_Line]) -> None:
+        """Notes the lines in memory by result, and appends them to the journal."""
         self._results |= {line.result: line for line in lines}
         self.journal.record(lines)
 

@@ -93,6 +93,7 @@ def load(key: str) -> Entry | None:
 
 
 def save(key: str, entry: Entry) -> None:
+    """Atomically writes the entry to the cache under the key, and then prunes the cache."""
     _write([msgspec.json.encode(entry)]).replace(_directory() / f"{key}.json")
     _prune()
 

@@ -127,6 +127,7 @@ def _imports(path: Path) -> Iterator[str]:
 
 
 def _requirements_in_file(path: Path) -> Requirements:
+    """Reads the requirements of a conda file, project, lock or list; refuses locks uv cannot read."""
     if path.suffix in (".yml", ".yaml"):
         return _requirements_in_conda_file(path)
     if path.name == "pyproject.toml":
@@ -140,6 +141,7 @@ def _requirements_in_file(path: Path) -> Requirements:
 
 
 def _requirements_in_pyproject(path: Path) -> Requirements:
+    """Returns a project's requirements, from the lock beside it if any; refuses a stale lock."""
     project = _parse_dependencies(text_of(path), path, table="project")
     if lock := next(filter(Path.is_file, map(path.with_name, ("uv.lock", "pylock.toml"))), None):
         locked = _requirements_in_file(lock)
@@ -156,6 +158,7 @@ def _requirements_in_pyproject(path: Path) -> Requirements:
 
 
 def _requirements_in_conda_file(path: Path) -> Requirements:
+    """Returns the pip packages, programs, channels and variables of a conda environment file."""
     import yaml
 
     try:
@@ -186,6 +189,7 @@ def _requirements_in_conda_file(path: Path) -> Requirements:
 
 
 def _warnings_about_ignored_locks(path: Path) -> tuple[str, ...]:
+    """Returns a warning for each unsupported lock file beside the path."""
     found = filter(Path.is_file, map(path.with_name, _OTHER_LOCKS))
     return tuple(f"warning: {lock} is ignored, so versions can differ from those that it pins" for lock in found)
 
@@ -196,6 +200,7 @@ def _canonical(name: str) -> str:
 
 
 def _parse_dependencies(text: str, origin: object, *, table: str = "") -> _Dependencies:
+    """Decodes the dependency fields of TOML text, or of one of its tables, and refuses invalid TOML."""
     try:
         document: Any = tomllib.loads(text)
         return msgspec.convert(document.get(table, {}) if table else document, _Dependencies)
@@ -204,12 +209,14 @@ def _parse_dependencies(text: str, origin: object, *, table: str = "") -> _Depen
 
 
 def text_of(path: Path) -> str:
+    """Returns the file's UTF-8 or UTF-16 text with LF newlines; refuses an unreadable or huge file."""
     data = _read(path)
     is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     return data.decode("utf-16" if is_wide else "utf-8-sig", "replace").replace("\r\n", "\n")
 
 
 def _read(path: Path) -> bytes:
+    """Returns the file's bytes; refuses one that is unreadable or too large, but truncates a `.py`."""
     try:
         with path.open("rb") as file:
             data = file.read(_BYTES_MAX + 1)

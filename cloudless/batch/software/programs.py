@@ -74,6 +74,7 @@ def fetch(specs: Sequence[str], channels: Sequence[str], node: Interpreter, *, h
 async def _solve(
     rattler: Any, client: Any, specs: Sequence[str], channels: Sequence[str], node: Interpreter, *, has_gpu: bool
 ) -> list[Any]:
+    """Returns the conda records that satisfy the specs, oldest first, preferring the node's Python."""
     from rattler import exceptions
 
     try:
@@ -116,6 +117,7 @@ async def _solve(
 
 
 def _site_packages(python: Any) -> str:
+    """Returns the relative site-packages path of a conda Python record, or "" for None."""
     if python is None:
         return ""
     return python.python_site_packages_path or f"lib/python{'.'.join(str(python.version).split('.')[:2])}/site-packages"
@@ -154,6 +156,7 @@ def _prune(cache: Path) -> None:
 
 
 def _failure(error: Exception, specs: Sequence[str], node: Interpreter) -> FailedPrecondition:
+    """Returns a BuildFailed error with a remedy for a failed solve or download, without credentials."""
     cause = _CREDENTIALS.sub("", str(error).strip())[:_MESSAGE_CHARS_MAX]
     what = f"cannot fetch {_CREDENTIALS.sub('', ', '.join(specs))[:200]} for {node.machine}: {cause}"
     remedy = "check the network, and the free space in your cache directory"

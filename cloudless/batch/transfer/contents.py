@@ -79,6 +79,7 @@ class Catalogue:
         self._checking = threading.Lock()
 
     def add(self, content: Content) -> None:
+        """Registers the content under its digest and notes its files' inodes, unless it is known."""
         if content not in self._inodes:
             self._inodes[content] = []
             with contextlib.suppress(OSError):

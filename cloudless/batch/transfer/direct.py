@@ -77,6 +77,7 @@ class Server:
     """Answers requests in threads of its own, until it is closed. It takes ownership of the listening socket."""
 
     def __init__(self, listener: socket.socket, handle: Handler) -> None:
+        """Creates a TLS identity and a token, and starts a thread that accepts connections."""
         self._listener, self._handle, self._port = listener, handle, listener.getsockname()[1]
         self._context, self._certificate = pinned.identity()
         self._tokens, self._renewed_s = [secrets.token_hex(16)], time.monotonic()
@@ -95,6 +96,7 @@ class Server:
             self._tokens, self._renewed_s = [*self._tokens, secrets.token_hex(16)][-_TOKENS_KEPT:], time.monotonic()
 
     def close(self) -> None:
+        """Closes the listener and interrupts all open connections."""
         self._is_closed = True
         for connection in (self._listener, *list(self._open)):
             _interrupt(connection)
@@ -117,6 +119,7 @@ class Server:
             threading.Thread(target=self._serve, args=(connection,), name="direct-server", daemon=True).start()
 
     def _serve(self, connection: socket.socket) -> None:
+        """Answers the requests on a connection until it ends, fails or idles, and then closes it."""
         with connection, contextlib.suppress(OSError, msgspec.DecodeError):
             connection.settimeout(pinned.HANDSHAKE_S)
             while not self._is_closed and (request := self._request(connection)) is not None:
@@ -155,6 +158,7 @@ class Client:
         self._idle.append(self._opened())
 
     def ask(self, request: Request, data: bytes = b"") -> tuple[Answer, bytes]:
+        """Sends a request and returns the answer and data; retries once if a pooled connection broke."""
         with contextlib.suppress(IndexError):
             try:
                 return self._ask(self._idle.pop(), request, data)
@@ -185,6 +189,7 @@ class Client:
         raise ConnectionError("no address answers")
 
     def _ask(self, connection: socket.socket, request: Request, data: bytes) -> tuple[Answer, bytes]:
+        """Exchanges one request and answer, and then pools the connection, or closes it on an error."""
         self._busy.add(connection)
         try:
             head = msgspec.json.encode(request)

@@ -71,6 +71,7 @@ class Relay:
             raise InvalidArgument(what, reason="BadInput", remedy="try again")
 
     def _exists(self, span: Span, part: int) -> bool:
+        """Returns whether the coordinators have a non-empty copy of this part of the span's artifact."""
         remote = self._remote
         request = artifact_pb2.GetArtifactRequest(
             namespace=remote.namespace, workflow=remote.workflow, name=span.name, part=part, length=1

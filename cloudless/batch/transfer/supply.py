@@ -93,12 +93,14 @@ class Supply:
             raise FailedPrecondition(what, reason="BatchEnded", remedy="repeat the command; it runs what is missing")
 
     def close(self) -> None:
+        """Stops offering files, and closes the relay and the direct server."""
         self._is_closed.set()
         self._relay.close()
         if self._server is not None:
             self._server.close()
 
     def _keep_offering(self) -> None:
+        """Repeats the offer until the supply is closed or cancelled, pausing after API errors."""
         while not self._is_closed.is_set():
             try:
                 self._offer(wait_ms=_WAIT_MS)

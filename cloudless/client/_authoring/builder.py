@@ -117,6 +117,7 @@ class _Steps:
         return self._add(name, "steps", [], fields)
 
     def _document(self) -> dict[str, Any]:
+        """Returns the fields and nested steps as plain manifest data, or raises InvalidArgument."""
         try:
             document: dict[str, Any] = _plain(self._fields)
         except TypeError as error:
@@ -129,6 +130,7 @@ class StepBuilder(_Steps):
     needs each step whose result or files it reads."""
 
     def __init__(self, name: str, fields: dict[str, Any]) -> None:
+        """Stores the step's fields with their shorthands expanded, and creates expressions for its result."""
         super().__init__({"name": name, "needs": [], **fields})
         self.name = name
         result = Expression("steps")[name]
@@ -158,11 +160,13 @@ class StepBuilder(_Steps):
         return self
 
     def __rshift__(self, later: _T) -> _T:
+        """Makes the step or steps on the right need this one, and returns them."""
         for step in _listed(later):
             step._fields["needs"].append(self)
         return later
 
     def __rrshift__(self, earlier: Iterable[StepBuilder]) -> StepBuilder:
+        """Makes this step need each step on the left, and returns this step."""
         self._fields["needs"] += earlier
         return self
 

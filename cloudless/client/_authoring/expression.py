@@ -11,6 +11,8 @@ _NAME: Final = re.compile(r"(?!(?:true|false|null|in)$)[A-Za-z_][A-Za-z0-9_]*")
 
 
 def _binary(sign: str, *, swapped: bool = False) -> Callable[[Expression, Any], Expression]:
+    """Returns an operator method that builds the CEL expression `left sign right`."""
+
     def operator(self: Expression, other: Any) -> Expression:
         left, right = (other, self) if swapped else (self, other)
         return Expression(f"{_operand(left)} {sign} {_operand(right)}")
@@ -36,6 +38,7 @@ class Expression:
         return result
 
     def __getattr__(self, name: str) -> Expression:
+        """Returns the expression that selects this field; names with a leading underscore raise."""
         if name.startswith("_"):
             raise AttributeError(name)
         return self[name]

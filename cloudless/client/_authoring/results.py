@@ -99,6 +99,7 @@ def unmet(expected: Expected, result: WorkflowTestResult) -> list[str]:
 
 
 def _differences(path: str, left: object, right: object, *, partial: bool) -> Iterator[tuple[str, Any, Any]]:
+    """Yields the path and both values of each difference; `partial` compares only the keys of `right`."""
     if isinstance(left, list) and isinstance(right, list | tuple) and len(left) == len(right):
         left, right = ({str(at): item for at, item in enumerate(side)} for side in (left, right))
     if isinstance(left, dict) and isinstance(right, dict):
@@ -110,5 +111,6 @@ def _differences(path: str, left: object, right: object, *, partial: bool) -> It
 
 
 def _shown(value: object) -> str:
+    """Returns the value as truncated JSON, or "nothing" for a missing one."""
     text = "nothing" if value is _MISSING else json_values.encode(value)
     return text if len(text) <= _SHOWN_CHARS_MAX else text[:_SHOWN_CHARS_MAX] + "..."

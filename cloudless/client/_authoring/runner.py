@@ -132,6 +132,7 @@ class ScenarioRunner:
         self._advance(number, self._runs[number].header.origin.workflow, event)
 
     def _advance(self, number: int, workflow: str, event: events.Event) -> None:
+        """Applies one event to the run, and records its steps' results and the attempts that it started."""
         self._events += 1
         advanced = advance(self._graphs[workflow], self._runs.get(number), event, self._now_ms)
         self._runs[number], self._live[number] = advanced.run, None
@@ -283,6 +284,7 @@ class ScenarioRunner:
         return False
 
     def _awaits(self, workflow: str, token: Token, message: _Message) -> bool:
+        """Returns whether the token waits for a message with this name and key."""
         waits = token.status is Status.WAITING and self._graphs[workflow].nodes[token.node].wait is not None
         return waits and (token.task_type, token.key) == (message.name, message.key)
 
@@ -327,6 +329,7 @@ class ScenarioRunner:
 
 
 def step_ids(graphs: Mapping[str, Graph], main: str) -> list[str]:
+    """Returns the ids of all visible steps, prefixed by their workflow unless it is the main one."""
     nodes = ((name, node) for name, graph in graphs.items() for node in graph.definition.nodes[1:] if not node.hidden)
     return [node.id if name == main else f"{name}/{node.id}" for name, node in nodes]
 

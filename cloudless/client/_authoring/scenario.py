@@ -39,6 +39,7 @@ class Answer(_Strict, frozen=True):
     after: str = "0"
 
     def __post_init__(self) -> None:
+        """Raises if the delay or output is invalid, or the fields give more than one outcome."""
         timers.duration_ms(self.after)
         evaluation.check(evaluation.value_of(self.output))
         if sum(map(bool, (self.output is not None, self.error, self.lost, self.never, self.mock))) > 1:
@@ -91,6 +92,7 @@ class Scenario(_Strict, frozen=True):
     expect: Expected = Expected()
 
     def __post_init__(self) -> None:
+        """Raises ValueError if the start time is invalid or a stub has no answer."""
         try:
             timers.check(Timer.UNTIL, self.start)
         except ExpressionError as error:

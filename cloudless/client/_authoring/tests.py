@@ -30,6 +30,7 @@ class WorkflowTest:
     """
 
     def __init__(self, *sources: WorkflowBuilder | str | Path) -> None:
+        """Parses and compiles the workflows of the builders and files, or raises InvalidArgument."""
         parsed = parse(
             [
                 Source(source.name, source.to_yaml().encode())
@@ -56,6 +57,7 @@ class Suite:
     """Holds valid workflows, which can call each other."""
 
     def __init__(self, manifests: Iterable[WorkflowManifest]) -> None:
+        """Compiles each workflow to a graph, and raises InvalidArgument if one fails or there is none."""
         self._graphs: dict[str, Graph] = {}
         self._namespaces: dict[str, str] = {}
         for manifest in manifests:
@@ -94,6 +96,7 @@ class Suite:
 
 
 def _require_known(field: str, names: Iterable[str], known: list[str]) -> None:
+    """Raises InvalidArgument, with a suggestion, for the first name that is not known."""
     for name in sorted(set(names) - set(known)):
         close = difflib.get_close_matches(name, known, 1)
         remedy = f"did you mean {close[0]}?" if close else f"use one of {', '.join(dict.fromkeys(known[:20]))}"

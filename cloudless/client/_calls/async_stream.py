@@ -77,6 +77,7 @@ class AsyncStream(Generic[T]):
                 await self.close()
 
     async def _perform(self, step: object) -> Any:
+        """Performs one step on the transport, and returns the response, message or addresses, or None."""
         match step:
             case Call(service, method, request, write, at_most_once):
                 return await self._transport.call(service, method, request, write=write, at_most_once=at_most_once)

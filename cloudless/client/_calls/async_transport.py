@@ -34,6 +34,7 @@ class AsyncTransport(Router):
         self._calls: weakref.WeakSet[Any] = weakref.WeakSet()
 
     async def close(self) -> None:
+        """Cancels all calls in progress, and closes every channel."""
         for call in list(self._calls):  # closing a channel does not wake the readers of its streams
             call.cancel()
         for channel in self._take_channels():

@@ -97,6 +97,7 @@ class Connection:
         return f"<{type(self).__name__} context={self._context.name!r} namespace={self._namespace!r}>"
 
     def _transport_options(self) -> dict[str, Any]:
+        """Returns the transport's keyword arguments: credentials, clock, timeout and callbacks."""
         return {
             "credentials": self._context.credentials(),
             "clock": SystemClock(),

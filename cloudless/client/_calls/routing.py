@@ -223,6 +223,7 @@ class Router:
             return sorted(self.addresses, key=lambda address: (address in avoided, address != self._first))
 
     def _avoid(self, address: str) -> None:
+        """Marks the address as unanswered, and as one to avoid for a while."""
         with self._lock:
             self._answered.discard(address)
             self._avoided_until_ms[address] = self._clock.monotonic_ms() + AVOIDED_MS
@@ -356,6 +357,7 @@ class Router:
         raise NotImplementedError
 
     def _channel(self, address: str) -> Any:
+        """Returns the cached channel to the address, opening it if needed; raises if the client is closed."""
         with self._lock:
             if self.closed:
                 raise closed_error()
@@ -377,6 +379,7 @@ class Router:
         return known[1]
 
     def _metadata(self, attempts: Attempts) -> Metadata:
+        """Returns a call's gRPC metadata, with the coordinators' digest, consistency and trace context."""
         metadata = attempts.metadata()
         if self._on_learnt is not None:
             metadata = (*metadata, (COORDINATORS_METADATA, self._digest))
@@ -387,6 +390,7 @@ class Router:
         return metadata
 
     def _log(self, text: str, started_ms: int) -> None:
+        """Writes the text and the elapsed time to the trace callback, if there is one."""
         if self._trace is not None:
             self._trace(f"# {text} {self._clock.monotonic_ms() - started_ms} ms")
 

@@ -28,6 +28,7 @@ def call(method: str, **fields: object) -> Call:
 
 
 def unary(request: Any, response: type) -> Steps[Any]:
+    """Yields the call of the unary RPC that takes this request, and returns its response."""
     return (yield _rpc_of(request, response, streams=False).call(request))
 
 
@@ -40,6 +41,7 @@ def streamed(request: Any, response: type, timeout_s: float | None) -> Steps[Non
 
 
 def _rpc_of(request: Message, response: type, *, streams: bool) -> Rpc[Any, Any]:
+    """Returns the RPC of the request's type, and raises if the response or streaming does not match."""
     name = type(request).__name__
     rpc = rpcs().get(name.removesuffix("Request"))
     if rpc is None or getattr(request, "DESCRIPTOR", None) is not rpc.descriptor.input_type:

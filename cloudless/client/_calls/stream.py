@@ -72,6 +72,7 @@ class Stream(Generic[T]):
                 self.close()
 
     def _perform(self, step: object) -> Any:
+        """Performs one step on the transport, and returns the response, message or addresses, or None."""
         match step:
             case Call(service, method, request, write, at_most_once):
                 return self._transport.call(service, method, request, write=write, at_most_once=at_most_once)

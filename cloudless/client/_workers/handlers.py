@@ -47,6 +47,7 @@ class TaskError(Exception):
     def __init__(
         self, message: str, *, code: str = "WorkerError", retries: int | None = None, delay_s: float | None = None
     ) -> None:
+        """Stores the failure's code, retries and delay, and raises InvalidArgument for bad retries."""
         super().__init__(message)
         if retries is not None and not 0 <= retries < 2**31:
             raise InvalidArgument(f"retries is {retries}", remedy="give a count from 0")
@@ -102,6 +103,8 @@ def _unusable(error: InvalidArgument) -> task_pb2.FailTaskRequest:
 
 
 def _failed(code: object, message: object, **fields: Any) -> task_pb2.FailTaskRequest:
+    """Builds a FailTask request whose code and message are truncated and valid UTF-8."""
+
     def text(value: object, limit: int) -> str:
         return str(value)[:limit].encode(errors="replace").decode()  # protobuf refuses lone surrogates
 
@@ -131,6 +134,7 @@ async def _in_thread(handler: Handler, task: Task) -> Any:
 
 
 def is_blocking(handler: Handler) -> bool:
+    """Returns whether the handler is a plain function rather than a coroutine function."""
     return not inspect.iscoroutinefunction(handler)
 
 

@@ -62,6 +62,7 @@ class Consumer:
             self._polling = False
 
     def _free(self, slot: asyncio.Task[None]) -> None:
+        """Removes the finished task from the slots, and signals that one is free."""
         self.slots.remove(slot)
         self._freed.set()
 
@@ -70,6 +71,7 @@ class Consumer:
         return task_pb2.PollTasksRequest(type=own.type, worker=self._worker, limit=limit, lease_ms=own.lease_ms)
 
     async def _until_answered(self, method: str, request: Message) -> Any:
+        """Calls the RPC and returns its response, retrying transient errors with backoff without a limit."""
         failures = 0
         while True:
             try:

@@ -59,6 +59,7 @@ class BaseWorker:
         lease_ms = milliseconds(self._lease_s if lease_s is None else lease_s, "lease_s")
 
         def register(handler: H) -> H:
+            """Subscribes the handler to the task type and returns it; refuses a duplicate or a running worker."""
             if type in self._subscriptions:
                 raise InvalidArgument(f"the task type {type!r} has a handler already")
             if self._wake is not None:

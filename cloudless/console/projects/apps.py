@@ -69,6 +69,7 @@ async def source(exchange: Exchange) -> web.Response:
 
 
 def _why_read_only(base: Revision, reading: Reading) -> str:
+    """Returns why the console cannot edit the app's source, or "" if it can."""
     if base.app.spec.git.url:
         return "this app follows a repository, so push a commit to change its files"
     if base.source.type == "helm":

@@ -23,6 +23,7 @@ def text_of(data: bytes) -> str | None:
 
 
 def differences(before: Mapping[str, bytes], after: Mapping[str, bytes]) -> list[dict[str, Any]]:
+    """Returns a diff for each changed file up to a limit, and one entry that counts the rest."""
     names = sorted(name for name in {*before, *after} if before.get(name) != after.get(name))
     found = [_difference(name, before.get(name), after.get(name)) for name in names[:_FILES_MAX]]
     rest = {"name": f"{len(names) - _FILES_MAX} more files", "change": "changed", "lines": []}
@@ -30,6 +31,7 @@ def differences(before: Mapping[str, bytes], after: Mapping[str, bytes]) -> list
 
 
 def _difference(name: str, before: bytes | None, after: bytes | None) -> dict[str, object]:
+    """Returns a file's name, kind of change and truncated diff lines, or a marker if it is not text."""
     old, new = text_of(before or b""), text_of(after or b"")
     lines = ["@@ not text"] if old is None or new is None else list(islice(_lines(old, new), _LINES_MAX + 1))
     change = "added" if before is None else "removed" if after is None else "changed"

@@ -141,6 +141,7 @@ def _resources(result: sequence.Result) -> list[dict[str, object]]:
 
 
 def _source_diffs(base: Revision, reading: Reading) -> list[dict[str, object]]:
+    """Returns the file diffs between the base revision's source and the files that were just read."""
     before = app_source.opened(base, {})
     before.files.update(reading.local.restored)
     return diffs.differences(app_source.contents(before), app_source.contents(reading.local))

@@ -115,6 +115,7 @@ class ProjectFiles(Workstation):
         return self.files.get(path) is not None
 
     def read(self, path: Path) -> bytes:
+        """Returns the file's bytes; raises OSError if it is missing or was too large to be sent."""
         if (data := self._file(path).data) is None:
             raise OSError(errno.EFBIG, "it is too large for the console, so this needs `cloudlessctl compose up`")
         return data
@@ -139,6 +140,7 @@ class ProjectFiles(Workstation):
         )
 
     def _file(self, path: Path) -> File:
+        """Returns the in-memory file at the path, and raises the error for a missing one."""
         if (file := self.files.get(path)) is None:
             raise _missing()
         return file
@@ -155,6 +157,7 @@ class _Walked:
     parts: tuple[str, ...]
 
     def __lt__(self, other: _Walked) -> bool:
+        """Orders a path before its descendants, and others in reverse order of their first different part."""
         pairs = zip(self.parts, other.parts, strict=False)
         return next((mine > theirs for mine, theirs in pairs if mine != theirs), len(self.parts) < len(other.parts))
 

@@ -40,6 +40,7 @@ class CopiedFiles(NamedTuple):
 
 
 def copied_files(spec: WorkloadSpec) -> Iterator[CopiedFiles]:
+    """Yields a record for each persistent volume that has `copyFrom` or a list of deleted files."""
     by_name = {volume.name: volume for volume in spec.volumes}
     for name, volume in by_name.items():
         listed = spec.replica_annotations.get(_DELETED + name)

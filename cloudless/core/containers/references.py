@@ -21,6 +21,7 @@ from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE
 
 
 def config_map_sources(volume: Volume) -> tuple[ConfigMapVolume, ...]:
+    """Returns the volume's config map sources: those that it projects, or its own one, or none."""
     if volume.projected is not None:
         return volume.projected.config_maps
     return () if volume.config_map is None else (volume.config_map,)
@@ -53,6 +54,7 @@ def _with_bind_sources(spec: WorkloadSpec, **changes: object) -> Iterator[Volume
 
 
 def secret_sources(volume: Volume) -> tuple[SecretVolume, ...]:
+    """Returns the volume's secret sources: those that it projects, or its own one, or none."""
     if volume.projected is not None:
         return volume.projected.secrets
     return () if volume.secret is None else (volume.secret,)
@@ -67,6 +69,7 @@ def environment_secrets(container: Container) -> Iterator[EnvReference | SecretK
 
 
 def secret_uses(spec: WorkloadSpec) -> Iterator[SecretVolume | EnvReference | SecretKeyReference]:
+    """Yields each reference to a secret in volumes and environments, but not image pull secrets."""
     yield from (source for volume in spec.volumes for source in secret_sources(volume))
     yield from (reference for container in all_containers(spec) for reference in environment_secrets(container))
 

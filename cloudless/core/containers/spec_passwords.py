@@ -44,6 +44,7 @@ _NO_PASSWORD: Final = re.compile(
 
 @remembered
 def passwords_in(spec: WorkloadSpec) -> frozenset[bytes]:
+    """Returns the plain-text passwords in all containers and the pre-stop hook, as bytes."""
     found = (value for container in all_containers(spec) for value in _passwords(container, spec.termination.pre_stop))
     return frozenset(value.encode(errors="replace") for value in found)
 

@@ -33,10 +33,12 @@ class Claim(NamedTuple):
 
 
 def claim_of(spec: WorkloadSpec, allocated: tuple[GpuAllocation, ...] = ()) -> Claim:
+    """Returns a claim of the already allocated GPUs and the device names in the spec."""
     return Claim(allocated, tuple(device_names(spec)))
 
 
 def uses_devices(spec: WorkloadSpec) -> bool:
+    """Returns whether any container asks for a device, whether it is a GPU or not."""
     return any(container.devices for container in all_containers(spec))
 
 
@@ -46,6 +48,7 @@ def requests_of(spec: WorkloadSpec) -> list[Device]:
 
 
 def kind_of(name: str) -> str:
+    """Returns the part of a CDI device name before its `=`, such as `nvidia.com/gpu`."""
     return name.partition("=")[0]
 
 

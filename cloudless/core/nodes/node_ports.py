@@ -12,6 +12,7 @@ NODE_PORTS_LABEL: Final = "network.cloudless.io/node-ports"
 
 
 def opens_node_ports(labels: Mapping[str, str]) -> bool:
+    """Returns True unless the node's labels set the node-ports label to "false"."""
     return labels.get(NODE_PORTS_LABEL) != "false"
 
 

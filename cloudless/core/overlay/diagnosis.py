@@ -135,6 +135,7 @@ def _check_overlay(facts: Facts) -> Iterator[Diagnosis]:
 
 
 def _check_listen_port(facts: Facts) -> Diagnosis:
+    """Returns OK if the overlay has the UDP port that it wanted, and otherwise a warning."""
     if facts.port_wanted in (0, facts.port):
         return Diagnosis(OK, "port", f"{facts.port}/udp")
     text = f"{facts.port}/udp: port {facts.port_wanted} is in use by another program or agent"
@@ -142,6 +143,7 @@ def _check_listen_port(facts: Facts) -> Diagnosis:
 
 
 def _check_nat(facts: Facts) -> Diagnosis:
+    """Returns a diagnosis of the NAT type, which warns if it is symmetric or unknown."""
     outside = ", ".join(facts.outside)
     match facts.nat:
         case Nat.NONE:
@@ -180,6 +182,7 @@ def _coordinators(facts: Facts) -> Diagnosis:
 
 
 def _check_peer_paths(facts: Facts) -> Iterator[Diagnosis]:
+    """Yields a summary of how peers are reached, and findings for the peers without a path."""
     kinds = Counter(way.kind for way in facts.ways)
     words = {Kind.DIRECT: "directly", Kind.PUNCHED: "by hole punching", Kind.RELAYED: "through a relay"}
     reached = ", ".join(f"{kinds[kind]} {text}" for kind, text in words.items() if kinds[kind])
@@ -194,6 +197,7 @@ def _check_peer_paths(facts: Facts) -> Iterator[Diagnosis]:
 
 
 def _check_mtu(facts: Facts) -> Iterator[Diagnosis]:
+    """Yields a problem if full-size packets are lost, a warning if they are fragmented, or else OK."""
     there = [way for way in facts.ways if way.kind is not None]
     if cut := ", ".join(way.node_id for way in there if not way.whole):
         text = f"packets of {facts.mtu} bytes do not arrive at {cut}, but small ones do"
@@ -209,6 +213,7 @@ def _check_mtu(facts: Facts) -> Iterator[Diagnosis]:
 
 
 def _check_forwarding_and_firewall(facts: Facts) -> Iterator[Diagnosis]:
+    """Yields diagnoses of nftables, IP forwarding, and firewalls that may block the replicas."""
     if facts.nftables:
         remedy = "install the package nftables; the agent needs CAP_NET_ADMIN"
         yield Diagnosis(PROBLEM, "nftables", facts.nftables, remedy)
@@ -234,6 +239,7 @@ def _firewall_finding(found: FirewallBlock) -> Diagnosis:
 
 
 def _check_route_overlaps(facts: Facts) -> Iterator[Diagnosis]:
+    """Yields a problem for each local route that lies within a replica network, or else OK."""
     taken = [
         (network, link, ours)
         for network, link in facts.foreign

@@ -40,6 +40,7 @@ def alias(node_id: str) -> bytes:
 
 
 def wrap(datagram: bytes, name: bytes) -> bytes:
+    """Returns the datagram with the relay marker and the member's name before it."""
     return RELAYED + name + datagram
 
 
@@ -151,6 +152,7 @@ class Relay:
         return True
 
     def _forget(self, name: bytes) -> None:
+        """Removes the named member and its endpoint, if it is known."""
         member = self._members.pop(name, None)
         if member is not None:
             del self._at[member.endpoint]

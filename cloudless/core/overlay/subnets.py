@@ -39,6 +39,7 @@ def lies_in(subnet: str, networks: Iterable[str]) -> bool:
 
 
 def is_network(text: str) -> bool:
+    """Returns whether the text is an IPv4 network in canonical CIDR form."""
     try:
         return "/" in text and str(IPv4Network(text)) == text
     except ValueError:
@@ -46,6 +47,7 @@ def is_network(text: str) -> bool:
 
 
 def overlaps(subnet: str, networks: Iterable[str]) -> bool:
+    """Returns whether the IPv4 subnet shares an address with any of the networks."""
     first, last = _first_and_last_address(subnet)
     return any(start <= last and first <= end for start, end in map(_first_and_last_address, networks))
 
@@ -61,11 +63,13 @@ def holds(subnets: Iterable[str], address: str) -> bool:
 
 @lru_cache(maxsize=16384)
 def _first_and_last_address(subnet: str) -> tuple[int, int]:
+    """Returns the subnet's network and broadcast addresses as integers."""
     network = IPv4Network(subnet)
     return int(network.network_address), int(network.broadcast_address)
 
 
 def group_of(block: int) -> int:
+    """Returns the number of the group of consecutive blocks that contains this block."""
     return block // BLOCKS_MAX
 
 

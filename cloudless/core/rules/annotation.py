@@ -20,6 +20,7 @@ def rebalances(metadata: Metadata) -> bool:
 
 
 def annotation_violations(metadata: Metadata) -> Iterator[Violation]:
+    """Yields violations for invalid values of the rebalance and sleep-after annotations."""
     stated = metadata.annotations.get(REBALANCE)
     if stated is not None and stated not in _WORDS:
         what = f"{stated[:80]!r} is neither true nor false"

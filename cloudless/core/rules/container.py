@@ -230,6 +230,7 @@ def command_violations(program: ExecProbe, path: str) -> Iterator[Violation]:
 
 
 def _probe_port_violations(text: str, ports: Sequence[ContainerPort], path: str) -> Iterator[Violation]:
+    """Yields a violation unless the text is a port number or the name of one of these ports."""
     if not text:
         yield Violation(path, "a port is required", "write a port's number or name")
     elif text.isascii() and text.isdigit():

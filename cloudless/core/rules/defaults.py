@@ -177,6 +177,7 @@ def _fill_hook(hook: Hook) -> Hook:
 
 
 def _fill_device(device: Device) -> Device:
+    """Returns the device with a count of at least 1 if it is counted, or else with normalized paths."""
     if is_counted(device):
         return replace(device, count=device.count or 1)
     return replace(device, host_path=normalized(device.host_path), container_path=normalized(device.container_path))
@@ -250,6 +251,7 @@ def _restart_policy(policy: RestartPolicy) -> RestartPolicy:
 
 
 def _fill_termination(termination: Termination) -> Termination:
+    """Returns the termination settings with defaults filled in, also in an HTTP pre-stop hook."""
     filled = _fill_unset(termination, TERMINATION)
     hook = filled.pre_stop
     if hook is None or hook.http is None:

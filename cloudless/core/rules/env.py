@@ -35,10 +35,12 @@ _SOURCES: Final = {
 
 
 def is_variable_name(name: str) -> bool:
+    """Returns whether the name is non-empty, not too long, printable and without `=`."""
     return 0 < len(name) <= NAME_LENGTH_MAX and "=" not in name and name.isprintable()
 
 
 def text_violations(text: str, path: str) -> Iterator[Violation]:
+    """Yields violations if the text has forbidden characters or is too long."""
     yield from printable(text, path)
     if len(text) > TEXT_BYTES_MAX:
         yield Violation(path, "the text is too long", f"use at most {format_bytes(TEXT_BYTES_MAX)}")

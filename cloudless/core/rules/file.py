@@ -22,10 +22,12 @@ _FILE_NAME: Final = re.compile(r"(?!\.\.?\Z)[-._a-zA-Z0-9]{1,253}", re.ASCII)  #
 
 
 def is_key(name: str) -> bool:
+    """Returns whether the name is a valid key of a secret or a config map."""
     return _FILE_NAME.fullmatch(name) is not None
 
 
 def is_file_volume(volume: Volume) -> bool:
+    """Returns whether the volume is of the kind config, secret, configMap or projected."""
     return any(kind is not None for kind in (volume.config, volume.secret, volume.config_map, volume.projected))
 
 

@@ -43,6 +43,7 @@ def qualified_name(reference: str) -> str:
 
 
 def source_violations(container: Container, path: str) -> Iterator[Violation]:
+    """Yields the violations of the container's image or module reference, and of its pull policy."""
     if container.image and not is_image_reference(container.image):
         yield Violation(
             f"{path}.image",

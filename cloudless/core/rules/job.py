@@ -68,6 +68,7 @@ def job_violations(spec: WorkloadSpec) -> Iterator[Violation]:
 
 
 def _keep_finished_violations(spec: WorkloadSpec, path: str) -> Iterator[Violation]:
+    """Yields a violation if `keepFinished` conflicts with the type, restart policy or strategy."""
     if spec.type in RUN_TYPES:
         yield Violation(path, f"a {spec.type} retries by restartPolicy.maxRetries", "remove keepFinished")
     elif spec.restart_policy.policy in (None, RestartPolicyKind.ALWAYS):
@@ -78,6 +79,7 @@ def _keep_finished_violations(spec: WorkloadSpec, path: str) -> Iterator[Violati
 
 
 def schedule_violations(schedule: Schedule | None, path: str) -> Iterator[Violation]:
+    """Yields the violations of a cron workload's schedule, including a missing one."""
     if schedule is None or not schedule.cron:
         what = "a cron needs a schedule"
         yield Violation(f"{path}.cron" if schedule else path, what, 'give a schedule such as {cron: "*/5 * * * *"}')

@@ -33,6 +33,7 @@ _ACCOUNT: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@$-]{0,63}")
 
 
 def lifecycle_violations(spec: WorkloadSpec) -> Iterator[Violation]:
+    """Yields the violations of init containers, sidecars, each container's lifecycle, and accounts."""
     for position, (path, container) in enumerate(containers_by_path(spec)):
         is_init = position < len(spec.init_containers)
         if container.sidecar and not is_init:

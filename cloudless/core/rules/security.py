@@ -203,6 +203,7 @@ def replica_violations(spec: WorkloadSpec) -> Iterator[Violation]:
 
 
 def _shared_process_violations(spec: WorkloadSpec) -> Iterator[Violation]:
+    """Yields a violation for each setting that cannot be combined with a shared process namespace."""
     contexts = [merged(spec.security_context, container.security_context) for container in all_containers(spec)]
     for what, asked in (
         ("a process or a module", any(container.process or container.module for container in all_containers(spec))),

@@ -21,6 +21,7 @@ ORDINALS_MAX: Final = 1_000  # each placement is checked against all replicas of
 
 
 def volume_size_violations(size_bytes: int, path: str) -> Iterator[Violation]:
+    """Yields a violation if the size is too small or too large; 0, for a growing volume, is valid."""
     if size_bytes and size_bytes < VOLUME_BYTES_MIN:
         remedy = f"use at least {format_bytes(VOLUME_BYTES_MIN)}, or leave it out for a volume that grows"
         yield Violation(path, f"a size of {size_bytes} bytes is too small", remedy)
@@ -73,5 +74,6 @@ def ordinal_name_violations(name: str, spec: WorkloadSpec) -> Iterator[Violation
 
 
 def protection_violations(protection: str, path: str) -> Iterator[Violation]:
+    """Yields a violation unless the protection is empty, `default`, or the word for no protection."""
     if protection not in ("", "default", NO_PROTECTION):
         yield Violation(path, f"{protection[:40]!r} is not known", f"use default or {NO_PROTECTION}")

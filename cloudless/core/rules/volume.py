@@ -125,6 +125,7 @@ def volumes_violations(spec: WorkloadSpec, path: str) -> Iterator[Violation]:
 def _process_or_module_mount_violations(
     container: Container, mount: VolumeMount, volume: Volume, path: str
 ) -> Iterator[Violation]:
+    """Yields a violation if a process or a Wasm module cannot use this mount."""
     have = "a process" if container.process else "a module"
     if container.module and volume.secret is None:
         yield Violation(path, "a module can mount only secret volumes", "leave it out, or use only an image")

@@ -13,6 +13,7 @@ COMPARED_MAX: Final = 2000  # names per request
 
 
 def digest(sorted_names: Iterable[bytes]) -> bytes:
+    """Returns the 16-byte BLAKE2b digest of the names, concatenated in the given order."""
     state = hashlib.blake2b(digest_size=16)
     for name in sorted_names:
         state.update(name)

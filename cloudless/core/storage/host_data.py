@@ -17,10 +17,12 @@ def written_host_paths(spec: Any) -> list[str]:
 
 
 def is_within(path: str, directory: str) -> bool:
+    """Returns whether the path is the directory or lies below it, comparing only their text."""
     return f"{path}/".startswith(f"{directory.rstrip('/')}/")
 
 
 def _holds_data(path: str, kind: str) -> bool:
+    """Returns whether the host path is neither a socket, a device, nor part of the system's files."""
     if kind in ("Socket", "CharDevice", "BlockDevice") or path.endswith(".sock") or path in _SYSTEM_FILES:
         return False
     return not any(is_within(path, directory) for directory in _SYSTEM)

@@ -173,6 +173,7 @@ def next_due(schedule: Schedule, after_ms: int) -> int | None:
 
 @lru_cache(4096)
 def _next_due(cron: str, time_zone: str, after_s: int) -> int | None:
+    """Returns the next due time in epoch milliseconds after a time in seconds, or None without one."""
     found = next(_dues(cron, time_zone, after_s), None)
     return None if found is None else found * 1000
 

@@ -38,6 +38,7 @@ def describe_requirements(requirements: Iterable[LabelRequirement]) -> str:
 
 
 def _meets(requirement: LabelRequirement, value: str | None) -> bool:
+    """Returns whether the label's value, None if absent, meets the requirement; Gt and Lt need integers."""
     operator, values = requirement.operator, requirement.values
     if operator in ("In", "NotIn"):
         return (value in values) is (operator == "In")

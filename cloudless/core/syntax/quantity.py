@@ -118,6 +118,7 @@ def parse_pause(text: str) -> int:
 
 
 def format_pause(ms: int) -> str:
+    """Formats a pause as a duration, or as "manual" if it is negative."""
     return "manual" if ms < 0 else format_duration(ms)
 
 
@@ -127,18 +128,22 @@ def parse_grace(text: str) -> int:
 
 
 def format_grace(ms: int) -> str:
+    """Formats a grace period as a duration, or as "auto" for -1."""
     return "auto" if ms == -1 else format_duration(ms)
 
 
 def parse_timeout(text: str) -> int:
+    """Parses a duration into milliseconds, or `none` into the value that means no timeout."""
     return TIMEOUT_MS_NONE if text == "none" else parse_duration(text)
 
 
 def format_timeout(ms: int) -> str:
+    """Formats a timeout as a duration, or as "none" for the value that means no timeout."""
     return "none" if ms == TIMEOUT_MS_NONE else format_duration(ms)
 
 
 def format_cpu(millis: int) -> str:
+    """Formats millicores as whole CPUs if they divide evenly, and otherwise as in `250m`."""
     return str(millis // 1000) if millis % 1000 == 0 else f"{millis}m"
 
 
@@ -151,6 +156,7 @@ def format_bytes(count: int) -> str:
 
 
 def format_bitrate(bps: int) -> str:
+    """Formats bits per second in the largest unit that divides them exactly."""
     for unit in ("Gbps", "Mbps", "kbps"):
         if bps and bps % _RATE_UNITS[unit] == 0:
             return f"{bps // _RATE_UNITS[unit]}{unit}"
@@ -158,6 +164,7 @@ def format_bitrate(bps: int) -> str:
 
 
 def format_duration(ms: int) -> str:
+    """Formats milliseconds exactly, in hours, minutes, seconds and milliseconds, as in `1m30s`."""
     if ms == 0:
         return "0s"
     parts = []

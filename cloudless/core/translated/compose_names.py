@@ -13,6 +13,7 @@ _ORDINAL_LENGTH: Final = len("--9999")
 
 
 def digest(text: str, length: int = 6) -> str:
+    """Returns the first `length` hex digits of the text's SHA-256."""
     return hashlib.sha256(text.encode(errors="replace")).hexdigest()[:length]
 
 
@@ -26,6 +27,7 @@ def dns_label(text: str, *, unique_by: str = "", length_max: int = NAME_LENGTH_M
 
 
 def label_value(text: str) -> str:
+    """Returns the text if it is a valid label value, and otherwise a unique DNS label made from it."""
     return text if is_label_value(text) else dns_label(text, unique_by=text)
 
 

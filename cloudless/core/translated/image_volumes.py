@@ -114,5 +114,6 @@ def _with_mounts(spec: WorkloadSpec, mounts: Mapping[str, list[VolumeMount]]) ->
 
 
 def _is_within(path: str, directory: str) -> bool:
+    """Returns whether the path is the directory or lies below it, comparing their components."""
     parts = path_parts(directory)
     return path_parts(path)[: len(parts)] == parts

@@ -159,6 +159,7 @@ def _container(container: Container, stored: Container, consumed: Consumed) -> C
 
 
 def _is_same_variable(variable: EnvVar, stored: EnvVar, known: Mapping[str, str]) -> bool:
+    """Returns whether the variable equals the stored one as the first translation would have written it."""
     if variable.value_from is None:
         return stored.value_from is None and _expands_to(variable.value, stored.value, known)
     if variable.value_from.field_ref is not None:

@@ -97,6 +97,7 @@ class _Uv:
     may."""
 
     def __init__(self, requirements: Path, directory: Path, scratch: Path, python: Interpreter) -> None:
+        """Finds uv, and derives its environment and options from pip's settings and the requirements."""
         self._requirements, self._directory, self._scratch, self._python = requirements, directory, scratch, python
         self._program, settings = package_tools.uv(), PipSettings()
         content = requirements.read_bytes().replace(b"\0", b"")  # the zero bytes of UTF-16
@@ -144,6 +145,7 @@ class _Uv:
         return None
 
     def _run(self, arguments: Sequence[str]) -> str:
+        """Runs uv and returns its stdout, or raises `_Refused` with its error message."""
         environment = self._environment.copy()
         if self.builds_any or not self.built:
             # setuptools would leave its files in a local project. All builds share these paths, so none is cached.

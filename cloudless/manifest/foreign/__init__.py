@@ -148,6 +148,7 @@ def file_of(document: Node) -> str:
 
 
 def is_translated(document: Node) -> bool:
+    """Returns whether the document was produced by a conversion, as a `PlacedMapping`."""
     return isinstance(document, PlacedMapping)
 
 

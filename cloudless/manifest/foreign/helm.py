@@ -105,6 +105,7 @@ def resource_names(text: str) -> set[Name]:
 
 
 def _parse_documents(text: str) -> list[MappingNode]:
+    """Returns the YAML documents that are mappings, as nodes; invalid YAML raises InvalidArgument."""
     try:
         return [root for root in yaml.compose_all(text, _LOADER) if isinstance(root, MappingNode)]
     except (yaml.YAMLError, RecursionError) as error:
@@ -116,6 +117,7 @@ def _parse_documents(text: str) -> list[MappingNode]:
 
 
 def _node_at(node: Node | None, *path: str) -> Node | None:
+    """Returns the node at the path of mapping keys, or None if any step is missing."""
     for part in path:
         node = (
             next((value for key, value in node.value if key.value == part), None)
@@ -126,6 +128,7 @@ def _node_at(node: Node | None, *path: str) -> Node | None:
 
 
 def _text_at(node: Node | None, *path: str) -> str:
+    """Returns the text of the scalar at the path of keys, or "" if there is none."""
     found = _node_at(node, *path)
     return str(found.value) if isinstance(found, ScalarNode) else ""
 

@@ -100,6 +100,7 @@ def check_class(source: Reader, key: str, name: str, *, is_stated: bool = False)
 
 
 def read_annotations(source: Reader, namespace: str, ingress_class: str = "") -> Annotations:
+    """Returns the options and effects of an Ingress's annotations, and refuses or warns of the rest."""
     defaults = _defaults(source, ingress_class or source.peek("kubernetes.io/ingress.class"))
     found = Annotations(source.at, take_effects(source))
     found.options.update(defaults)

@@ -44,25 +44,30 @@ def below(node: Node | None, *keys: str) -> Node | None:
 
 
 def text_below(node: Node | None, *keys: str) -> str:
+    """Returns the text of the scalar at the path of keys, or "" if it is missing, null or no scalar."""
     found = below(node, *keys)
     return found.text if isinstance(found, Scalar) and found.kind != "null" else ""
 
 
 def items_below(node: Node | None, *keys: str) -> list[Node]:
+    """Returns the items of the sequence at the path of keys, or an empty list if there is none."""
     found = below(node, *keys)
     return found.items if isinstance(found, SequenceNode) else []
 
 
 def texts_below(node: Node | None, *keys: str) -> dict[str, str]:
+    """Returns the mapping at the path of keys as texts, "" for non-scalars; empty if there is none."""
     found = below(node, *keys)
     return {key: text_below(found, key) for key in found.items} if isinstance(found, MappingNode) else {}
 
 
 def is_on(text: str) -> bool:
+    """Returns whether the text is one of the words for true, in any case."""
     return text.lower() in _TRUE
 
 
 def is_off(text: str) -> bool:
+    """Returns whether the text is one of the words for false, in any case."""
     return text.lower() in _FALSE
 
 
@@ -106,6 +111,7 @@ def amount(source: Reader, key: str, *, per_unit: int = 1) -> int:
 
 
 def put_bytes(target: Writer, path: str, size_bytes: int, at: tuple[int, int]) -> None:
+    """Writes the size at the path as a quantity such as `128Mi`, unless it is 0."""
     if size_bytes:
         target.text(path, quantity.format_bytes(size_bytes), at)
 

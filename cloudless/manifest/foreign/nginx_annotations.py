@@ -45,6 +45,7 @@ class _Taker:
         self.last = ""  # the key that was taken last
 
     def __call__(self, name: str, default: str = "") -> str:
+        """Consumes the named nginx annotation and returns its stripped value, or else the default."""
         for key in (f"{domain}/{name}" for domain in NGINX):
             if key in self._source:
                 self.last = key
@@ -90,6 +91,7 @@ def _snippet(take: _Taker, effects: Effects) -> None:
 
 
 def _cors(take: _Taker, effects: Effects) -> None:
+    """Adds CORS with ingress-nginx's defaults to the effects, if `enable-cors` is on."""
     if not is_on(take("enable-cors")):
         return
     origins = listed(take("cors-allow-origin")) or ("*",)
@@ -108,6 +110,7 @@ def _cors(take: _Taker, effects: Effects) -> None:
 
 
 def _redirects(take: _Taker, effects: Effects) -> None:
+    """Adds the `app-root`, temporal and permanent redirects; refuses variables but `$request_uri`."""
     if root := take("app-root"):
         effects.add("redirect", regex=r"^(https?://[^/]+)/(\?.*)?$", to="${1}" + root, status=302)
     for name, status in (("temporal-redirect", 302), ("permanent-redirect", 301)):
@@ -130,6 +133,7 @@ def _limits(take: _Taker, effects: Effects) -> None:
 
 
 def _authentication(take: _Taker, effects: Effects) -> None:
+    """Notes a credential check for `auth-type`, and adds a checker for `auth-url`; refuses snippets."""
     if take.has("auth-type"):
         effects.check(CREDENTIALS)
     if not take.has("auth-url"):

@@ -21,12 +21,14 @@ class Place(tuple[int, int]):
     file: str
 
     def __new__(cls, at: tuple[int, int], path: str, file: str = "") -> Self:
+        """Returns a (line, column) pair that also carries a field path and a file, by default that of `at`."""
         place = super().__new__(cls, at)
         place.path, place.file = path, file or file_of(at)
         return place
 
 
 def file_of(at: tuple[int, int]) -> str:
+    """Returns the file that the position carries, or "" for a plain (line, column) pair."""
     return at.file if isinstance(at, Place) else ""
 
 

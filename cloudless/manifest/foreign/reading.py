@@ -83,6 +83,7 @@ class Reader:
         table: Table | None = None,
         at: tuple[int, int] | None = None,
     ) -> None:
+        """Starts with all of the mapping's keys unread, and reports a node that is not a mapping."""
         self.translation = translation
         self.path = path
         self.node = node if isinstance(node, MappingNode) else None
@@ -112,6 +113,7 @@ class Reader:
         return list(self._left)
 
     def is_null(self, key: str) -> bool:
+        """Returns whether the key is present, unread and explicitly null."""
         node = self._left.get(key)
         return isinstance(node, Scalar) and node.kind == "null"
 
@@ -171,6 +173,7 @@ class Reader:
         return Reader(self.translation, self.take(key), self.below(key), table or self.table_of(key), self.place(key))
 
     def table_of(self, key: str) -> Table | None:
+        """Returns the table that describes the fields below the key, or None if there is none."""
         field = self.table.fields.get(key) if self.table is not None else None
         return field.of if field is not None else None
 

@@ -114,6 +114,7 @@ class Effects:
             self.options["devicesFrom"] = self.options.pop("allowFrom")
 
     def limit_body(self, size_bytes: int) -> None:
+        """Lowers the maximum body size to this size, and ignores 0."""
         if size_bytes:
             self.options["maxBodySize"] = min(self.options.get("maxBodySize", size_bytes), size_bytes)
 
@@ -149,6 +150,7 @@ def asks_privacy(value: str) -> bool:
 
 
 def misspells_private(key: str) -> bool:
+    """Returns whether the key closely resembles the key for private routes without being it."""
     return key != PRIVATE and bool(difflib.get_close_matches(PRIVATE, [key.lower()], cutoff=0.85))
 
 
@@ -158,6 +160,7 @@ def realm_of(text: str) -> str:
 
 
 def number(text: str, default: int = 0) -> int:
+    """Parses an integer, returns the default for empty text, and raises Refused for anything else."""
     if text and not re.fullmatch("-?[0-9]{1,18}", text):
         raise Refused(f"{text[:40]!r} is not a number", "write digits only")
     return int(text) if text else default

@@ -77,6 +77,7 @@ def negated(match: Match) -> list[Match]:
 
 
 def path_regex(match: Match) -> str:
+    """Returns a regex for the match's literal path, anchored at the end too if the match is exact."""
     return f"^{re.escape(match.path)}{'$' if match.path_type == EXACT else ''}"
 
 

@@ -60,6 +60,7 @@ class _Parser:
         return self._left.pop() if self._left else ""
 
     def expect(self, token: str) -> None:
+        """Consumes the next token, and raises BadRule unless it is this one ("" means the end)."""
         if (found := self._next()) != token:
             raise BadRule(f"the rule has {found[:20] or 'its end'} where {token or 'its end'} belongs")
 
@@ -133,6 +134,7 @@ def _matcher(matcher: str, values: list[str]) -> list[Match]:
 
 
 def _path(text: str, *, is_exact: bool) -> Match:
+    """Returns an exact or string-prefix match for the path, or a regex match if it has variables."""
     if _VARIABLE.search(text):
         return of_path_regex(_template(text, "[^/]+") + ("$" if is_exact else ""))
     return Match(None, text, EXACT if is_exact else STRING_PREFIX)

@@ -47,6 +47,7 @@ class GoodBackup:
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
+    """Yields the problems of backup schedules and recovery copies, and of a missing good remote copy."""
     statuses = facts.coordinators
     failures = [problem for status in statuses if (problem := _of_schedule(status))]
     yield from failures
@@ -136,6 +137,7 @@ def _copies(statuses: Sequence[control_pb2.GetStatusResponse]) -> list[Copy]:
 
 
 def _of_recovery(statuses: Sequence[control_pb2.GetStatusResponse]) -> Iterator[Problem]:
+    """Yields warnings about a missing or unsaved recovery key, and failing or lagging recovery copies."""
     if statuses and all(status.HasField("recovery_key_id") and not status.recovery_key_id for status in statuses):
         cause = "the fabric has no recovery key, so no node keeps a copy of the coordinators' state"
         yield _warning("", "NoRecoveryKey", cause, "create one, and store it safely: cloudlessctl backup key")

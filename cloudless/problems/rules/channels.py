@@ -9,6 +9,7 @@ from cloudless.wording import span
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
+    """Yields a warning for each failing delivery and for each channel whose heartbeat fails."""
     for delivery in facts.alerts.deliveries if facts.alerts is not None else ():
         if delivery.failure:
             cause = f"a message has waited for {span(facts.now_ms - delivery.failing_since_ms)}: {delivery.failure}"

@@ -39,6 +39,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
 
 
 def size(size_bytes: int) -> str:
+    """Formats bytes in decimal units: GB with one decimal, or else whole MB."""
     return f"{size_bytes / 1e9:.1f} GB" if size_bytes >= 10**9 else f"{size_bytes / 1e6:.0f} MB"
 
 
@@ -108,6 +109,7 @@ def _disk(status: control_pb2.GetStatusResponse) -> Iterator[Problem]:
 
 
 def _master_key(status: control_pb2.GetStatusResponse) -> Iterator[Problem]:
+    """Yields a critical problem or else a warning, if the coordinator reports one of its master key."""
     name = status.coordinator_id
     if status.master_key_problem:
         step = "give it the fabric's key in master_key.source; until then it serves no secret's values"

@@ -16,6 +16,7 @@ SHOWN_MS: Final = 45 * 60_000
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
+    """Yields an OlderDisk or DuplicateIdentity problem for each node of which a device is refused."""
     for view in facts.nodes or ():
         if not _is_refusing(view, facts.nodes or (), now_ms=facts.now_ms):
             continue

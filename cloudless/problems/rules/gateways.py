@@ -10,6 +10,7 @@ from cloudless.resources.ingress.model import INGRESS_LABEL
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
+    """Yields warnings for gateways that do not serve or lack an ingress, and if a needed one is absent."""
     if facts.access is None or facts.nodes is None:
         return
     gateways = facts.access.gateways

@@ -21,6 +21,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
 
 
 def _incidents(facts: Facts) -> Iterator[Problem]:
+    """Yields one error for each workflow with open incidents, naming its earliest run."""
     by_workflow: dict[tuple[str, str], list[run_pb2.Incident]] = defaultdict(list)
     for incident in facts.incidents:
         by_workflow[incident.namespace, incident.workflow].append(incident)

@@ -17,6 +17,7 @@ EXPIRING_MS: Final = 14 * 86_400_000
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
+    """Yields each ingress's expiring certificates and status problems, except the expected ones."""
     for ingress in facts.ingresses:
         namespace, name, status = ingress.metadata.namespace, ingress.metadata.name, ingress.status
         yield from _expiring(ingress, facts.now_ms)

@@ -11,6 +11,7 @@ from cloudless.problems.rules.nodes import is_ready
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
+    """Yields a CopyKept warning for each unclaimed earlier copy of a volume whose node is not absent."""
     absent = {view.node.id for view in facts.nodes or () if not is_ready(view.node)}
     by_name = {(volume.metadata.namespace, volume.metadata.name): volume.status for volume in facts.volumes}
     for copy in facts.volumes:

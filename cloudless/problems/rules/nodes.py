@@ -22,6 +22,7 @@ SKEW_MS: Final = 2_000
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
+    """Yields a problem if no node has joined or is ready, and then those of each node."""
     if facts.nodes is None:
         return
     left = {name for status in facts.coordinators for name in status.left_behind}
@@ -56,10 +57,12 @@ def is_ready(node: types_pb2.Node) -> bool:
 
 
 def state_of(node: types_pb2.Node) -> str:
+    """Returns the node's state in CamelCase, such as `Ready`."""
     return str(types_pb2.NodeState.Name(node.state)).removeprefix("NODE_STATE_").title().replace("_", "")
 
 
 def _of_node(view: control_pb2.NodeView, *, now_ms: int, window_ms: int, left_behind: bool) -> Iterator[Problem]:
+    """Yields a node's problems: certificate, readiness, clock, pressure, log pushes and features."""
     node, name = view.node, view.node.id
     if node.certificate_expires_at_ms and node.certificate_expires_at_ms + window_ms <= now_ms:
         step = f"if you trust the node and it is running: cloudlessctl node approve {name}"

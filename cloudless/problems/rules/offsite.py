@@ -51,6 +51,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
 
 
 def _of_apps(facts: Facts) -> Iterator[Problem]:
+    """Yields a warning for each app whose off-site copy has failed or is overdue."""
     if facts.offsite is None or not facts.offsite.HasField("target"):
         return
     saved = {(copy.namespace, copy.name, copy.created_at_ms): copy for copy in facts.offsite.apps}

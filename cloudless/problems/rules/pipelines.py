@@ -16,6 +16,7 @@ DELAY_MS_MAX: Final = 60_000
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
+    """Yields warnings about each pipeline's schedule, pool waits, stale datasets and warned checks."""
     for pipeline in facts.pipelines:
         namespace, name = pipeline.namespace, pipeline.workflow
         for reason, cause, step in _of_schedule(pipeline, facts.now_ms):

@@ -25,6 +25,7 @@ _Finding = tuple[Severity, str, str, str]  # and the reason, cause and next step
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
+    """Yields the protection problems of ready volumes, other than copies, and of all buckets."""
     taken: dict[tuple[str, str], list[volumesnapshot_pb2.VolumeSnapshotStatus]] = defaultdict(list)
     for snapshot in facts.snapshots:
         taken[snapshot.metadata.namespace, snapshot.spec.volume].append(snapshot.status)

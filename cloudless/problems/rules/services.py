@@ -18,6 +18,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
 
 
 def _unreachable_workloads(facts: Facts) -> Iterator[Problem]:
+    """Yields NoEndpoint for each service's first obstacle, as an error if it has no endpoints."""
     for service in facts.services:
         for obstacle in service.obstacles[:1]:
             cause, _, step = obstacle.partition("; ")
@@ -41,6 +42,7 @@ def _missing_workloads(facts: Facts) -> Iterator[Problem]:
 
 
 def _missing_target_ports(facts: Facts) -> Iterator[Problem]:
+    """Yields an error for each service with a target port that none of its endpoints has."""
     for service in facts.services:
         # One tuple for each port of the service, with that port's number at each endpoint.
         targets = zip(*(endpoint.ports for endpoint in service.endpoints), strict=False)

@@ -33,6 +33,7 @@ def has_failed(snapshot: pb.VolumeSnapshot, volume: volume_pb2.PersistentVolume)
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
+    """Yields, per volume, problems for lost, unreadable, failed and long-pending snapshots."""
     volumes = {
         (volume.metadata.namespace, volume.metadata.name): volume for volume in facts.volumes if not volume.deleting
     }

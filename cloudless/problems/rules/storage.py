@@ -17,6 +17,7 @@ _STATUS: Final = "`cloudlessctl storage status`"
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
+    """Yields problems of suspended cleanup, the log archive, buckets' health and the holder nodes."""
     status = facts.storage
     if status is None:
         return
@@ -58,6 +59,7 @@ def survival(health: repair_pb2.BucketHealth) -> str:
 
 
 def _of_bucket(health: repair_pb2.BucketHealth) -> Problem | None:
+    """Returns the bucket's worst problem (lost, unavailable or degraded data), or None."""
     severity, cause = Severity.CRITICAL, survival(health)
     if health.lost:
         reason, step = "DataLost", "bring back a removed node or a replaced disk, or upload the affected objects again"

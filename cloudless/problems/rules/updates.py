@@ -27,6 +27,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
 
 
 def _of_app(app: app_pb2.App, now_ms: int) -> Iterator[tuple[Severity, str, str, str]]:
+    """Yields at most one (severity, reason, cause, step) for a slow, failed, skipped or due update."""
     state, describe = app.update, "see `cloudlessctl describe app {}`"
     last = state.updates[-1] if state.updates else pb.AppUpdate(phase=pb.APP_UPDATE_PHASE_SUCCEEDED)
     age_ms = now_ms - last.phase_since_ms

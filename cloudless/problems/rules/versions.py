@@ -15,6 +15,7 @@ _NAMED_MAX: Final = 5
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
+    """Yields problems for a stopped upgrade, release keys, and coordinators' or agents' version skew."""
     upgrade = facts.upgrade.status.upgrade if facts.upgrade is not None else None
     if upgrade is not None and upgrade.stop.reason not in ("", "Cancelled"):
         cause = f"the upgrade to {upgrade.release} stopped: {upgrade.stop.message.strip().splitlines()[0]}"

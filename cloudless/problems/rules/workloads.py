@@ -17,6 +17,7 @@ _RUN_TYPES: Final = (spec_pb2.WORKLOAD_TYPE_JOB, spec_pb2.WORKLOAD_TYPE_CRON)
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
+    """Yields each workload's recent snapshot warning, and its problem unless it is stopped or deleting."""
     for workload in facts.workloads or ():
         namespace, name = workload.metadata.namespace, workload.metadata.name
         if workload.warning and not workload.deleting and facts.now_ms - workload.updated_at_ms < WARNED_MS:

@@ -43,6 +43,7 @@ class Bundler:
     CPython and the agent's own modules."""
 
     def __init__(self, *, cache: Path, own: Path, scratch: Path, tools: Tools, light: bool) -> None:
+        """Hashes the builder's own sources as the cache's recipe, and creates the shared cache directory."""
         self._shared, self._own, self._scratch = cache / "packages", own, scratch
         self._tools, self._light = tools, light
         self._interpreter_lock = threading.Lock()

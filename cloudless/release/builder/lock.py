@@ -75,6 +75,7 @@ def _conda_pin(record: Any) -> Pin:
 
 
 def _needed_libraries(data: bytes) -> Iterator[str]:
+    """Yields the names of the shared libraries that the ELF file needs directly."""
     segment: Any  # a DynamicSegment; CI checks types without the build tools
     for segment in ELFFile(io.BytesIO(data)).iter_segments("PT_DYNAMIC"):
         yield from (tag.needed for tag in segment.iter_tags("DT_NEEDED"))
@@ -119,6 +120,7 @@ def _wheels(architecture: str, scratch: Path) -> Iterator[Pin]:
 
 
 def _license(wheel: Path) -> str:
+    """Returns the wheel's license from its expression, classifier or one-line field, or ""."""
     described: Any = next(path for path in zipfile.Path(wheel).iterdir() if path.name.endswith(".dist-info"))
     fields = importlib.metadata.PathDistribution(described).metadata
     classified = [text for text in fields.get_all("Classifier", []) if text.startswith("License ::")]

@@ -31,6 +31,7 @@ class Output:
     """Holds the built files in one directory. A `light` release has only the installer and light bundles."""
 
     def __init__(self, directory: Path, *, light: bool) -> None:
+        """Loads the records of the built files that still exist and have their recorded hashes."""
         self.directory, self._light = directory, light
         self._records: dict[str, _Record] = {}  # of the intact files
         for path in directory.glob("records/*"):

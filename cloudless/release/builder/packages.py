@@ -92,6 +92,7 @@ class Member(NamedTuple):
 
 
 def pins(architecture: str) -> list[Pin]:
+    """Reads and returns the architecture's pinned packages from the lock file."""
     lock = checkout.beside("constraints/bundle.json").read_bytes()
     return msgspec.json.decode(lock, type=dict[str, list[Pin]])[architecture]
 
@@ -145,6 +146,7 @@ def compressed(data: bytes | bytearray) -> bytes:
 
 
 def write(member: Member, directory: Path) -> None:
+    """Writes the member's file below the directory, making parents and setting its executable bit."""
     path = directory / member.name
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(member.data)

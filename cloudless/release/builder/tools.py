@@ -120,6 +120,7 @@ class Tools:
         self._run("-c", _BUILD, "build_sdist", str(directory), cwd=root)
 
     def sbom(self, version: str, architectures: Iterable[str]) -> bytes:
+        """Returns the SBOM of the architectures' pinned packages, which a subprocess generates."""
         pins = msgspec.json.encode({arch: packages.pins(arch) for arch in architectures})
         return self._run(str(Path(__file__).with_name("sbom.py")), version, cwd=self._scratch, stdin=pins)
 
@@ -132,6 +133,7 @@ class Tools:
         return self._installed(["uv"]) / "bin/uv"
 
     def _run(self, *arguments: str, cwd: Path, stdin: bytes = b"") -> bytes:
+        """Runs Python with the build tools, installed if needed, on its path, and returns its output."""
         environment = {f"ZIG_{scope}_CACHE_DIR": str(self._cache / "zig") for scope in ("GLOBAL", "LOCAL")}
         environment["PYTHONPATH"] = str(self._installed(_TOOLS))
         return run([sys.executable, "-P", "-S", *arguments], cwd=cwd, environment=environment, stdin=stdin)

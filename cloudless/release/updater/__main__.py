@@ -19,6 +19,7 @@ from cloudless.release.updater.systemd import Scripts, Systemd
 
 
 def main() -> int:
+    """Runs the updater under its lock and returns the exit code, or re-executes it in the good release."""
     about = "Install the release that a Cloudless daemon has staged. systemd runs this; see docs/upgrades.md."
     parser = argparse.ArgumentParser("cloudless-updater", description=about)
     parser.add_argument("--check", action="store_true", help="Exit with status 0 if the updater can start.")

@@ -205,5 +205,6 @@ class Updater:
 
 
 def _failure(error: OSError, *, version: str = "") -> Failed:
+    """Returns a retryable failure for the OS error, with its own reason if the disk is full."""
     reason = TOO_LITTLE_DISK if error.errno in (errno.ENOSPC, errno.EDQUOT) else "UpdaterFailed"
     return Failed(reason, f"the updater failed: {error}", retryable=True, version=version)

@@ -67,6 +67,7 @@ class Inbox:
 
     @contextlib.contextmanager
     def _open(self, name: str) -> Iterator[BinaryIO]:
+        """Opens a staged file for a block; raises OSError for a symlink, hard link or irregular file."""
         with opened(self._directory, _DIRECTORY) as directory:
             descriptor = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=directory)
         try:

@@ -16,6 +16,7 @@ from cloudless.release.updater import releases
 
 
 def main(arguments: list[str]) -> None:
+    """Runs the step `switch`, `keep` or `tidy` on the installation, and exits with the usage otherwise."""
     installation = Installation()
     match arguments:
         case ["switch", release, *roles]:

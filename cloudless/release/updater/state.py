@@ -101,6 +101,7 @@ def advance(record: Record, event: Event) -> Record:
 
 
 def _result(attempt: Attempt, outcome: str, failed: Failed) -> UpgradeResult:
+    """Returns the attempt's upgrade result, with the failure's reason and its shortened message."""
     message = failed.message.encode(errors="replace").decode()[:MESSAGE_CHARS_MAX]
     version = failed.version or attempt.version
     return UpgradeResult(attempt.request.id, version, outcome, failed.reason, message, failed.retryable)
@@ -140,6 +141,7 @@ class Watch:
 
 
 def start_watch(attempt: Attempt, *, now_ms: int) -> Watch:
+    """Returns a watch that ends after the request's trial time, clamped to the allowed range."""
     return Watch(now_ms + min(max(attempt.request.trial_ms or TRIAL_MS, TRIAL_MS_MIN), TRIAL_MS_MAX))
 
 

@@ -61,11 +61,13 @@ class Systemd:
         run_command(*self._systemctl, "daemon-reload", timeout_s=_TIMEOUT_S)
 
     def restart(self, roles: Sequence[str]) -> None:
+        """Clears the failed state of each role's unit and restarts it, tolerating exit status 1."""
         for role in roles:
             for verb in ("reset-failed", "restart"):
                 run_command(*self._systemctl, verb, f"cloudless-{role}.service", timeout_s=_TIMEOUT_S, accepted=(0, 1))
 
     def observe(self, role: str) -> Daemon:
+        """Returns the role's invocation id, running and failed flags, and restart count from systemd."""
         unit = self._show(role)
         return Daemon(
             role,
@@ -84,6 +86,7 @@ class Systemd:
         return run_command("journalctl", "-q", "-o", "cat", "-n", str(_LOG_LINES), own, timeout_s=30)
 
     def owner_allows(self, release: Path) -> bool:
+        """Asks the release's agent whether the owner's terms allow upgrades; unreadable terms do not."""
         settings = self._installation.settings / "agent.yaml"
         command = str(release / "bin/cloudless-agent"), "owner", "show", "--config", str(settings)
         shown = run_command(*command, "-o", "json", timeout_s=_TIMEOUT_S, accepted=(0, 1))

@@ -54,6 +54,7 @@ class AccessGateway:
 
 
 def is_key(text: str) -> bool:
+    """Returns whether the text is a WireGuard key in base64 other than the all-zero key."""
     return _KEY.fullmatch(text) is not None and text != _ZERO_KEY
 
 

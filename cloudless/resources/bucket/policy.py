@@ -33,6 +33,7 @@ class Permission(NamedTuple):
 
 
 def allows(permissions: Iterable[Permission], action: str, text: str) -> bool:
+    """Returns whether any permission for the action matches the key or prefix in `text`."""
     return any(permission.action == action and permission.matches(text) for permission in permissions)
 
 

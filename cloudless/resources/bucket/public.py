@@ -20,6 +20,7 @@ def may_get(bucket: Bucket, key: str, *, by_version: bool, site: bool) -> bool:
 
 
 def may_list(bucket: Bucket, prefix: str) -> bool:
+    """Returns whether the ACL or the policy of an open bucket lets anyone list this prefix."""
     by_acl = is_open(bucket.spec.public_access) and bucket.permissions is not None and bucket.permissions.listable
     return by_acl or _policy_allows(bucket, policy.LIST, prefix)
 

@@ -58,6 +58,7 @@ class BucketSnapshots:
 
 
 def location_of(to: SnapshotDestination) -> str:
+    """Returns the destination as a URL of endpoint, bucket and prefix, without a trailing slash."""
     return f"{to.endpoint.rstrip('/')}/{to.bucket}/{to.prefix}".rstrip("/")
 
 
@@ -66,6 +67,7 @@ def snapshot_name(bucket: str, started_at_ms: int) -> str:
 
 
 def next_due_ms(policy: BucketSnapshotPolicy, after_ms: int) -> int:
+    """Returns the next due time of the policy's or the default schedule, or NEVER_MS if there is none."""
     from cloudless.core.syntax import cron  # slow to load, and most buckets have no schedule
 
     return cron.next_due(Schedule(cron=policy.schedule or SCHEDULE, time_zone=policy.time_zone), after_ms) or NEVER_MS

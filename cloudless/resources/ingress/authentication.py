@@ -104,6 +104,7 @@ class CheckerUrl(NamedTuple):
 
 
 def parse_url(url: str) -> CheckerUrl | None:
+    """Splits a checker's URL into TLS, host, port, authority and target, or returns None if invalid."""
     found = _URL.fullmatch(url) if len(url) <= URL_LENGTH_MAX else None
     if found is None or int(found[3] or 0) >= 1 << 16:
         return None
@@ -124,6 +125,7 @@ def url_problem(url: str) -> tuple[str, str] | None:
 
 
 def _unknown_variable_problem(text: str) -> tuple[str, str] | None:
+    """Returns a message and a remedy for the first unknown `$variable` in the text, or None."""
     for name in re.findall(r"\$(\w*)", text):
         if name not in _VARIABLES:
             return f"${name[:40]} is not a known variable", f"use ${', $'.join(_VARIABLES)}, or %24 for a dollar sign"

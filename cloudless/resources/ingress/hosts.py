@@ -25,6 +25,7 @@ class HostTls:
 
 
 def is_private(host: str) -> bool:
+    """Returns whether the host name has no dot, or ends in a private suffix."""
     return "." not in host or host.endswith(_PRIVATE_SUFFIXES)
 
 

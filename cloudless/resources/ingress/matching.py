@@ -92,6 +92,7 @@ def precedence(route: Route) -> tuple[str, bool, int, int, int, str, int]:
 
 
 def path_matches(route: Matchable, path: str) -> bool:
+    """Returns whether the path matches exactly, by string prefix or by whole segments, as the route asks."""
     if route.path_type == EXACT:
         return path == route.path
     if route.path_type == STRING_PREFIX or route.path == "/":

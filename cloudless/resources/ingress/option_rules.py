@@ -128,6 +128,7 @@ def _validate_middlewares(steps: Sequence[options.IngressMiddleware], at: str) -
 
 
 def regexes_in(step: options.IngressMiddleware) -> list[str]:
+    """Returns the non-empty regular expressions of a middleware's CORS, rewrite and redirect settings."""
     found = [*step.cors.allow_origin_regexes] if step.cors else []
     found += [step.rewrite.regex, step.rewrite.strip_regex] if step.rewrite else []
     found += [step.redirect.regex] if step.redirect else []
@@ -208,6 +209,7 @@ def _validate_cors(cors: options.IngressCors, at: str) -> Iterator[Violation]:
 
 
 def _validate_regex(text: str, at: str, *, to: str = "") -> Iterator[Violation]:
+    """Yields a violation if the expression, or the replacement `to`, cannot be translated."""
     try:
         patterns.parse(text).replacement(to[:2048])
     except ValueError as error:

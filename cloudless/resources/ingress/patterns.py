@@ -97,6 +97,7 @@ def parse(text: str, *, at_start: bool = False) -> Pattern:
 
 
 def _tokens(text: str) -> Iterator[re.Match[str]]:
+    """Yields the expression's tokens, and raises ValueError for a long text or unsupported syntax."""
     if len(text) > LENGTH_MAX or not (text.isascii() and text.isprintable()):
         raise ValueError(f"it must have at most {LENGTH_MAX} printable ASCII characters")
     at = 0

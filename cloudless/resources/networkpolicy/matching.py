@@ -19,6 +19,7 @@ from cloudless.resources.networkpolicy.model import (
 
 
 def applies_to(policy: NetworkPolicy, replica: CatalogueReplica) -> bool:
+    """Returns whether the policy is in the replica's namespace and selects its labels."""
     return policy.metadata.namespace == replica.namespace and selects(policy.spec.selector, replica.labels)
 
 

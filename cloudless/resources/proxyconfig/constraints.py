@@ -37,6 +37,7 @@ def match(text: str, labels: Mapping[str, str]) -> bool:
 
 @lru_cache(maxsize=64)
 def _compile(text: str) -> _Test:
+    """Parses the constraints into a test on labels, which always passes for an empty text."""
     if len(text) > LENGTH_MAX:
         raise Undecidable(f"the constraints are longer than {LENGTH_MAX} characters")
     if not text:

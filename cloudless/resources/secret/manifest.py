@@ -52,6 +52,7 @@ class SecretManifest(Document):
 
     @classmethod
     def decode(cls, reader: Reader) -> Self:
+        """Builds the manifest from `data` and `stringData`, and reports its violations to the reader."""
         metadata, type, texts = reader.metadata(), reader.text("type") or OPAQUE, _entries(reader, TEXTS)
         data = _entries(reader, DATA) | texts
         stated = DATA in reader.root.items or TEXTS in reader.root.items
@@ -84,6 +85,7 @@ def parse_time(text: str) -> int | None:
 
 
 def format_time(time_ms: int) -> str:
+    """Formats the time as RFC 3339 in UTC, with milliseconds only if they are not zero."""
     time = _EPOCH + timedelta(milliseconds=time_ms)
     return time.isoformat(timespec="milliseconds" if time_ms % 1000 else "seconds").replace("+00:00", "Z")
 
@@ -98,6 +100,7 @@ def _stated(reader: Reader, key: str) -> Node | None:
 
 
 def _read_audiences(reader: Reader) -> tuple[str, ...]:
+    """Returns the manifest's audiences, and reports invalid ones to the reader."""
     if (node := _stated(reader, "audiences")) is None:
         return ()
     items = node.items if isinstance(node, SequenceNode) else ()
@@ -110,6 +113,7 @@ def _read_audiences(reader: Reader) -> tuple[str, ...]:
 
 
 def _read_immutable(reader: Reader) -> bool:
+    """Returns the `immutable` field, or False if it is absent, and reports a non-boolean value."""
     if (node := _stated(reader, "immutable")) is None:
         return False
     word = node.text.lower() if isinstance(node, Scalar) and node.kind == "bool" else ""
@@ -119,6 +123,7 @@ def _read_immutable(reader: Reader) -> bool:
 
 
 def _read_expiry_ms(reader: Reader) -> int:
+    """Returns the expiry as Unix time, or 0 if it is absent or invalid, and reports an invalid one."""
     if (node := _stated(reader, EXPIRY)) is None:
         return 0
     time_ms = parse_time(node.text) if isinstance(node, Scalar) else None

@@ -48,6 +48,7 @@ def is_default(snapshot: volumesnapshot_pb2.VolumeSnapshot | VolumeSnapshot) -> 
 
 
 def is_hourly(cron: str) -> bool:
+    """Returns whether the cron expression is one fixed minute of every hour."""
     return cron.removesuffix(" * * * *").isdecimal()
 
 

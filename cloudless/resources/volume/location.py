@@ -120,6 +120,7 @@ def _validate_share(share: VolumeShare, path: str) -> Iterator[Violation]:
 
 
 def _is_ipv6(text: str) -> bool:
+    """Returns whether the text is an IPv6 address without a zone."""
     try:
         return ipaddress.IPv6Address(text).scope_id is None
     except ValueError:

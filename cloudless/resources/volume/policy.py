@@ -46,6 +46,7 @@ class SnapshotDestination:
 
 
 def location_of(to: SnapshotDestination | volume_pb2.SnapshotDestination) -> str:
+    """Returns the destination as a URL of endpoint, bucket and prefix."""
     return "/".join(part.strip("/") for part in (to.endpoint, to.bucket, to.prefix) if part)
 
 
@@ -79,6 +80,7 @@ class FailoverPolicy:
 def policy_violations(
     snapshots: SnapshotPolicy | None, source: VolumeSource | None, failover: FailoverPolicy | None
 ) -> Iterator[Violation]:
+    """Yields the violations of a volume's snapshot policy, source and failover, where they are set."""
     if snapshots is not None:
         yield from _schedule(snapshots, "spec.snapshots")
         if not 0 <= snapshots.max_pause_ms <= _STEP_MS_MAX:

@@ -138,12 +138,14 @@ def _compile_human_task(c: Checker, path: str, task_type: str, title: str, data:
 
 
 def _compile_principals(c: Checker, path: str, names: Sequence[str]) -> tuple[Value, ...]:
+    """Compiles a list of users and groups to values, and reports a list that is too long."""
     if len(names) > limits.CANDIDATES_MAX:
         c.report(path, f"{len(names)} entries are too many", f"name at most {limits.CANDIDATES_MAX}, or a group")
     return tuple(_compile_principal(c, f"{path}[{index}]", name) for index, name in enumerate(names))
 
 
 def _compile_principal(c: Checker, path: str, name: str) -> Value:
+    """Compiles a user, a group or a template to a value, and reports any other text."""
     if not templates.has_expression(name) and not _PRINCIPAL.fullmatch(name):
         c.report(path, f"{name[:70]!r} is neither a user nor a group", "write user/NAME or group/NAME")
         return c.assembled(name)

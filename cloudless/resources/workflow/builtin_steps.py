@@ -43,6 +43,7 @@ _INFERENCE_TIMEOUT_MS: Final = 300_000
 
 
 def http_work(c: Checker, path: str, step: HttpStep) -> Work:
+    """Validates an `http` step, and returns the built-in worker's task with its secret headers."""
     if step.method not in ("", *_METHODS):
         c.report(f"{path}.method", f"{step.method[:20]!r} is not a method", f"use one of {', '.join(_METHODS)}")
     seen: set[str] = set()
@@ -73,6 +74,7 @@ def http_work(c: Checker, path: str, step: HttpStep) -> Work:
 
 
 def ai_work(c: Checker, path: str, step: AiStep, spec: WorkflowSpec, namespace: str) -> Work:
+    """Validates an `ai` step, and returns the built-in worker's task with its provider and prompt."""
     provider = next((declared for declared in spec.providers if declared.name == step.provider), None)
     if provider is None:
         c.violations += validate_name(step.provider, f"{path}.provider")
@@ -142,6 +144,7 @@ def inference_nodes(c: Checker, spec: WorkflowSpec) -> list[Node]:
 
 
 def notification_node(c: Checker, path: str, notification: StepNotification, spec: WorkflowSpec, node_id: str) -> Node:
+    """Validates a notification, and returns the hook node that sends it by channel, webhook or mail."""
     target = c.one_of(
         path,
         channel=notification.channel,
@@ -190,6 +193,7 @@ def mail_server(c: Checker, spec: WorkflowSpec) -> dict[str, Any]:
 
 
 def lineage_node(c: Checker, spec: WorkflowSpec, namespace: str) -> Node | None:
+    """Returns the hook node that sends lineage events, or None if the workflow has no `lineage`."""
     if (lineage := spec.lineage) is None:
         return None
     _check_url(c, "spec.lineage.url", lineage.url)
@@ -263,6 +267,7 @@ def _check_header(c: Checker, path: str, name: str, seen: set[str]) -> None:
 
 
 def _check_address(c: Checker, path: str, address: str) -> None:
+    """Reports a violation if the text is not a mail address."""
     if len(address) > 254 or not _ADDRESS.fullmatch(address):
         c.report(path, "this is not a mail address", "write one such as ops@example.com")
 

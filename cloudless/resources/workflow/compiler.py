@@ -46,6 +46,7 @@ class Compiled:
 
 
 def compile_workflow(metadata: Metadata, spec: WorkflowSpec) -> Compiled:
+    """Returns the workflow's definition and warnings, or its violations without a definition."""
     c, definition = Checker(), None
     c.violations += validate_metadata(metadata)
     try:
@@ -60,6 +61,7 @@ def compile_workflow(metadata: Metadata, spec: WorkflowSpec) -> Compiled:
 
 
 def _compile_definition(c: Checker, spec: WorkflowSpec, namespace: str) -> Definition | None:
+    """Compiles the steps or BPMN process with hooks and triggers; None if neither can be compiled."""
     source = c.one_of("spec", steps=spec.steps, bpmn=spec.bpmn)
     if not source:
         return None
@@ -138,6 +140,7 @@ def _process(c: Checker, spec: WorkflowSpec, bpmn: WorkflowBpmn) -> Definition |
 
 
 def _check_settings(c: Checker, spec: WorkflowSpec) -> None:
+    """Reports violations of the description, retention, list sizes, redaction patterns and bucket."""
     if len(spec.description) > _DESCRIPTION_CHARS_MAX:
         c.report("spec.description", "the text is too long", f"use at most {_DESCRIPTION_CHARS_MAX} characters")
     if not 0 <= spec.retention_ms <= _RETENTION_MS_MAX:

@@ -19,6 +19,7 @@ class Ordering:
     """Holds the order of a list of steps, and reports its errors when created. `path` is that of the list's owner."""
 
     def __init__(self, c: Checker, path: str, steps: Sequence[WorkflowStep], key: str = "steps") -> None:
+        """Indexes the steps by name, and reports bad names and faults in their `needs` or `next`."""
         self._c, self._path, self._steps = c, f"{path}.{key}", steps
         self.positions: dict[str, int] = {}
         self._before: dict[str, int] = {}  # the positions of the steps that a step needs, also indirectly, as bits

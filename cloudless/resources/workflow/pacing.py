@@ -15,6 +15,7 @@ _AGE_MS_MAX: Final = 3660 * 86_400_000
 
 
 def sensor_of(c: Checker, path: str, step: WorkflowStep) -> Sensor | None:
+    """Returns the step's sensor with defaults, or None if it has none, and reports its violations."""
     if step.sensor is None:
         return None
     sensor = Sensor(

@@ -139,6 +139,7 @@ class StepCompiler:
         return tuple(hooks)
 
     def _compile_step(self, path: str, scope: str, places: Sequence[Place], join: Join) -> None:
+        """Compiles the step at the end of `places`, and adds its node, inner nodes and interrupts."""
         c, step = self._c, places[-1].step
         node_id, element = _id(scope, step.name), actions.type_of(c, path, step)
         position = len(self.nodes)
@@ -225,6 +226,7 @@ class StepCompiler:
         return tuple(hooks)
 
     def _add_interrupt_nodes(self, path: str, host: Node, step: WorkflowStep) -> None:
+        """Adds a wait node for each of the step's interrupts, attached to the host node."""
         c = self._c
         for index, interrupt in enumerate(step.interrupts):
             here = f"{path}.interrupts[{index}]"
@@ -315,6 +317,7 @@ def assignments(c: Checker, path: str, text: str) -> tuple[Assignment, ...]:
 
 
 def _edge_targets(step: WorkflowStep) -> list[str]:
+    """Returns the step names in `next`, `switch` and `interrupts`, in that order."""
     return [
         *dict.fromkeys(step.next),
         *(case.next for case in step.switch),
@@ -323,6 +326,7 @@ def _edge_targets(step: WorkflowStep) -> list[str]:
 
 
 def _edges(c: Checker, path: str, scope: str, step: WorkflowStep) -> tuple[Edge, ...]:
+    """Compiles the step's `next` and `switch` to edges, and reports a default branch that is not last."""
     edges = [Edge(_id(scope, name)) for name in dict.fromkeys(step.next)]
     for index, case in enumerate(step.switch):
         when = c.condition(f"{path}.switch[{index}].when", case.when)

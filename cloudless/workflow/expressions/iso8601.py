@@ -68,6 +68,7 @@ def time_of_day(text: str) -> time | None:
 
 
 def _offset(text: str) -> tzinfo:
+    """Returns the fixed zone of `Z` or `+HH:MM`, and raises ValueError beyond 18 hours."""
     minutes = 0 if text in "Zz" else int(text[1:3]) * 60 + int(text[4:])
     if minutes > 18 * 60:
         raise ValueError("no such offset")
@@ -89,4 +90,5 @@ def add_months(start: _Day, months: int) -> _Day:
 
 
 def seconds_text(microseconds: int) -> str:
+    """Returns the microseconds as decimal seconds without trailing zeros or a unit."""
     return f"{Decimal(microseconds).scaleb(-6).normalize():f}"

@@ -80,6 +80,7 @@ class _Parser(Cursor):
             return tree("choice", None, condition, chosen, self.choice())
 
     def _operations(self, above: int) -> Tree:
+        """Parses unary operators, and the binary ones whose precedence exceeds `above`."""
         with self.nested():
             if (sign := self._sign()) in ("!", "-", "empty"):
                 self.take()
@@ -92,6 +93,7 @@ class _Parser(Cursor):
             return left
 
     def _members(self, left: Tree) -> Tree:
+        """Parses the `.name` and `[key]` accesses after a value, and refuses a method call."""
         while sign := self.accept(".", "["):
             if sign == "[":
                 left = tree("member", None, left, self.choice())
@@ -152,6 +154,7 @@ class _Interpreter:
         return node.value
 
     def _variable(self, name: str) -> object:
+        """Returns the variable as a cached FEEL value, and raises ExpressionError if it is not set."""
         if name not in self._variables:
             try:
                 self._variables[name] = from_json(self._context.variable(name), self._meter)
@@ -160,6 +163,7 @@ class _Interpreter:
         return self._variables[name]
 
     def _binary(self, sign: str, left: object, other: Tree) -> object:
+        """Applies a binary operator with coercion, evaluating the right side of && and || only if needed."""
         if sign in ("&&", "||"):
             return sign == "||" if _boolean(left) == (sign == "||") else _boolean(self.value(other))
         right = self.value(other)
@@ -179,6 +183,7 @@ class _Interpreter:
 
 
 def _member(owner: object, key: object) -> object:
+    """Returns a field or a zero-based item, or None if it is absent; mismatched types raise."""
     if type(owner) is dict and type(key) is str:
         return owner.get(key)
     if type(owner) is list and type(key) is Decimal:
@@ -189,12 +194,14 @@ def _member(owner: object, key: object) -> object:
 
 
 def _unary(sign: str, value: object) -> object:
+    """Applies `empty`, `!` or unary minus to the value."""
     if sign == "empty":
         return value in (None, "", [], {})
     return not _boolean(value) if sign == "!" else DECIMAL.minus(_number(value))
 
 
 def _boolean(value: object) -> bool:
+    """Coerces to a boolean: null is false, a string is true only if "true", and other types raise."""
     if type(value) is str:
         return len(value) == 4 and value.lower() == "true"
     if value is not None and type(value) is not bool:
@@ -203,6 +210,7 @@ def _boolean(value: object) -> bool:
 
 
 def _number(value: object) -> Decimal:
+    """Coerces to a Decimal: null and "" are 0, numeric text is parsed, and anything else raises."""
     if type(value) is Decimal:
         return value
     if value in (None, ""):

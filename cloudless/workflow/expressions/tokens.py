@@ -74,6 +74,7 @@ class Cursor:
         return self.take().text if self.peek().text in texts else ""
 
     def expect(self, *texts: str) -> str:
+        """Consumes the next token and returns its text if it is one of these, and otherwise raises."""
         if not (found := self.accept(*texts)):
             raise self.unexpected(" or ".join(texts))
         return found

@@ -51,12 +51,14 @@ class ApiTokens(BaseHandlers):
         return pb.CreateApiTokenResponse(token=_to_proto(token), bearer_token=text)
 
     async def ListApiTokens(self, request: pb.ListApiTokensRequest, context: object) -> pb.ListApiTokensResponse:
+        """Returns a page of the usable API tokens that the caller manages."""
         snapshot, caller, now_ms = self._backend.store.snapshot, current().caller, self._backend.clock.now_ms()
         query = listing.cluster_wide(lambda token: _manages(caller, token) and is_usable(snapshot.state, token, now_ms))
         page = listing.page(_TOKENS, snapshot, query, request, _to_proto)
         return pb.ListApiTokensResponse(tokens=page.items, next_page_token=page.next_page_token)
 
     async def RevokeApiToken(self, request: pb.RevokeApiTokenRequest, context: object) -> pb.RevokeApiTokenResponse:
+        """Revokes a token that the caller manages; any other is NotFound, unless the call is a retry."""
         token = find(self._backend.state, required(request.id, "id"))
         if not self._backend.remembers() and (token is None or not _manages(current().caller, token)):
             raise not_found()
@@ -67,6 +69,7 @@ class ApiTokens(BaseHandlers):
     async def EndConsoleSessions(
         self, request: pb.EndConsoleSessionsRequest, context: object
     ) -> pb.EndConsoleSessionsResponse:
+        """Ends the console sessions of the caller's API token, and does nothing for other credentials."""
         token = find(self._backend.state, current().caller.token_id)
         if token is not None:  # no other credential has sessions
             await self._backend.write(EndConsoleSessions(token.id))

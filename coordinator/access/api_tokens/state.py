@@ -97,6 +97,7 @@ def is_usable(state: State, token: ApiToken, now_ms: int) -> bool:
 
 
 def create_api_token(t: Transition, command: CreateApiToken) -> ApplyResult:
+    """Stores a token whose roles its owner holds, deletes unusable ones, and may evict an old session."""
     token = replace(command.token, created_at_ms=t.now_ms, expires_at_ms=t.now_ms + command.ttl_ms)
     if accounts.is_removed(t.state, token.owner) or (token.purpose and owner_bindings(t.state, token) is None):
         raise accounts.removed(token.owner)

@@ -100,6 +100,7 @@ class Recorder:
                     await self._write()
 
     async def run(self) -> None:
+        """Collects and proposes the queued records in batches forever, and waits after a failed write."""
         while True:
             if not (self._queue or self._reads or any(self._failures.values())):
                 self._woken.clear()
@@ -115,6 +116,7 @@ class Recorder:
                         await self._woken.wait()
 
     async def close(self) -> None:
+        """Commits the remaining records and counts, and logs an error if any are lost."""
         await self.commit(counts=True)
         if self._queue:
             log.error("audit.records_lost", records=len(self._queue))

@@ -51,6 +51,7 @@ def find(state: State, actor: str) -> Account | None:
 
 
 def password_hash(state: State, actor: str) -> str:
+    """Returns the actor's stored password hash, or "" if there is no account."""
     account = find(state, actor)
     return "" if account is None else account.password_hash
 

@@ -22,6 +22,7 @@ def grants(bindings: Iterable[RoleBinding], role: Role, namespace: str) -> bool:
 
 
 def grants_somewhere(bindings: Iterable[RoleBinding], role: Role) -> bool:
+    """Returns whether any binding, in whichever namespace, has this role or a higher one."""
     return any(binding.role is not None and _RANK[binding.role] >= _RANK[role] for binding in bindings)
 
 

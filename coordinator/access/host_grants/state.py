@@ -40,6 +40,7 @@ _KIND: Final = PlainKind(TABLE, "host grant", "host grants")
 
 
 def put_host_grant(t: Transition, command: PutHostGrant) -> ApplyResult:
+    """Stores the grant, and stops the replicas that lose access by the change."""
     key = (command.metadata.namespace, command.metadata.name)
     before = t.state.table(HostGrant).get(key)
     result = _KIND.put(t, command)
@@ -50,6 +51,7 @@ def put_host_grant(t: Transition, command: PutHostGrant) -> ApplyResult:
 
 
 def delete_host_grant(t: Transition, command: DeleteHostGrant) -> ApplyResult:
+    """Deletes the grant, and stops the replicas that lose access by that."""
     key = (command.namespace, command.name)
     before = t.state.table(HostGrant).get(key)
     _KIND.delete(t, command)

@@ -53,6 +53,7 @@ class Logins:
         self._ci_jobs = CiJobs(self._config, backend.clock)
 
     async def StartDeviceLogin(self, request: pb.StartDeviceLoginRequest, context: Any) -> pb.StartDeviceLoginResponse:
+        """Starts the provider's device authorization, and returns the user code, links and a sealed login."""
         with self._limited(context) as provider:
             form, kept = {"scope": self._scope}, {}
             methods = (await provider.metadata()).get("code_challenge_methods_supported")
@@ -80,6 +81,7 @@ class Logins:
         )
 
     async def PollDeviceLogin(self, request: pb.PollDeviceLoginRequest, context: Any) -> pb.PollDeviceLoginResponse:
+        """Asks the provider once for the token, and returns the login's result unless it is still pending."""
         with self._limited(context) as provider:
             login = self._open(_DEVICE, request.login)
             answer = await provider.post("token_endpoint", {"grant_type": _DEVICE_GRANT, **login})
@@ -90,6 +92,7 @@ class Logins:
     async def StartBrowserLogin(
         self, request: pb.StartBrowserLoginRequest, context: Any
     ) -> pb.StartBrowserLoginResponse:
+        """Checks the redirect URI, and returns the provider's authorization URL with a sealed login."""
         with self._limited(context) as provider:
             if not self._may_redirect_to(request.redirect_uri):
                 raise InvalidArgument(
@@ -130,6 +133,7 @@ class Logins:
     async def FinishBrowserLogin(
         self, request: pb.FinishBrowserLoginRequest, context: Any
     ) -> pb.FinishBrowserLoginResponse:
+        """Redeems the authorization code at the provider, and returns the login's result."""
         with self._limited(context) as provider:
             login = self._open(_BROWSER, request.login)
             answer, nonce = await self._redeem(provider, login, code=request.code, state=request.state, iss=request.iss)
@@ -149,6 +153,7 @@ class Logins:
         return await provider.post("token_endpoint", {"grant_type": "authorization_code", "code": code, **login}), nonce
 
     async def ExchangeCiToken(self, request: pb.ExchangeCiTokenRequest, context: Any) -> pb.ExchangeCiTokenResponse:
+        """Verifies a CI job's ID token, and issues an API token with the roles that its claims map to."""
         with self._limit.call(source_of(context.peer())):
             job = await self._ci_jobs.identify(request.id_token)
             note_for_audit(actor=job.actor, detail=job.description)

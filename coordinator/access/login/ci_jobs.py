@@ -33,6 +33,7 @@ class CiJobs:
     """Identifies CI jobs by their ID tokens. The constructor raises InvalidArgument (BadSetting)."""
 
     def __init__(self, config: OidcConfig, clock: Clock) -> None:
+        """Parses the CI rules and creates a provider for each issuer; refuses rules without an audience."""
         if config.ci_rules and not config.ci_audience:
             raise InvalidArgument(
                 "oidc.ci_rules is set, but oidc.ci_audience is not",

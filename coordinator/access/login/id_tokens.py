@@ -94,6 +94,7 @@ def _verified(token: Any, keys: Sequence[Mapping[str, object]]) -> dict[str, obj
 
 
 def _time_claim_ms(claims: Mapping[str, object], name: str) -> int:
+    """Converts a claim in seconds to milliseconds, or raises Unauthenticated if it is not a time."""
     seconds = claims.get(name)
     if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not 0 <= seconds < 2**53:
         raise _invalid(f"its claim {name} is not a time")

@@ -88,6 +88,7 @@ def _email_verified(claims: Mapping[str, object]) -> bool | None:
 
 
 def _groups(claims: Mapping[str, object], config: OidcConfig) -> list[str]:
+    """Returns the strings in the configured groups claim, which may be one value or a list."""
     found = _claim(claims, config.groups_claim)
     return [group for group in (found if isinstance(found, list) else [found]) if isinstance(group, str)]
 

@@ -63,6 +63,7 @@ def _encoded(password: str) -> bytes:
 
 
 def _hash(password: str) -> str:
+    """Returns the password's Argon2id hash with a new random salt, as a PHC string."""
     kdf = Argon2id(salt=secrets.token_bytes(16), length=32, iterations=_ITERATIONS, lanes=1, memory_cost=_MEMORY_KIB)
     return kdf.derive_phc_encoded(_encoded(password))
 

@@ -28,6 +28,7 @@ class Provider:
     (ProviderMisconfigured). The constructor raises InvalidArgument (BadSetting)."""
 
     def __init__(self, config: OidcConfig, clock: Clock, *, ca_setting: str = "oidc.ca_file") -> None:
+        """Checks the client id and secret, and loads the CA certificates, without contacting the provider."""
         self._ca_setting = ca_setting
         self._config = config
         self._clock = clock
@@ -113,12 +114,14 @@ class Provider:
         return claims
 
     async def _post(self, url: str, form: Mapping[str, str], headers: Mapping[str, str]) -> dict[str, object]:
+        """Posts the form and returns the JSON answer, which may be an OAuth error; other failures raise."""
         status, answer = await self._request("POST", url, form, headers)
         if status != 200 and "error" not in answer:
             raise misconfigured(f"{url} answered with status {status}")
         return answer
 
     async def _get(self, url: str, headers: Mapping[str, str] | None = None) -> dict[str, object]:
+        """Returns the URL's JSON object, and raises unless the status is 200."""
         status, answer = await self._request("GET", url, None, headers or {})
         if status != 200:
             raise misconfigured(f"{url} answered with status {status}")
@@ -127,6 +130,7 @@ class Provider:
     async def _request(
         self, method: str, url: str, form: Mapping[str, str] | None, headers: Mapping[str, str]
     ) -> tuple[int, dict[str, object]]:
+        """Sends one request without following redirects, and returns its status and JSON object, or raises."""
         import aiohttp  # slow to import, and most fabrics have no provider
 
         headers = {**headers, "Accept": "application/json", "Accept-Encoding": "identity"}

@@ -19,6 +19,7 @@ SESSIONS_MAX: Final = TOKENS_MAX // 2  # visitors of sites must not use up the t
 
 
 def secret_sha256(secret: str, *, origin: str) -> str:
+    """Returns the hex SHA-256 of the session's secret, bound to the site's origin."""
     return hashlib.sha256(f"site.{origin} {secret}".encode()).hexdigest()
 
 

@@ -79,6 +79,7 @@ class Policies(BaseHandlers):
         )
 
     async def DeletePolicy(self, request: pb.DeletePolicyRequest, context: object) -> pb.DeletePolicyResponse:
+        """Deletes the policy if it has the expected revision, or raises NotFound."""
         if not self._backend.remembers():  # on a retry, the first attempt has already deleted it
             _find(self._backend.state, request.namespace, required(request.name, "name"))
         expected = expected_revision(request)
@@ -86,6 +87,7 @@ class Policies(BaseHandlers):
         return pb.DeletePolicyResponse()
 
     async def TestPolicies(self, request: pb.TestPoliciesRequest, context: object) -> pb.TestPoliciesResponse:
+        """Evaluates workloads against the stored and the given policies, and stores nothing."""
         for what, items in (("workloads", request.workloads), ("policies", request.policies)):
             if len(items) > TESTED_MAX:
                 raise InvalidArgument(f"{len(items)} {what} in one test; at most {TESTED_MAX}", reason="BatchTooLarge")
@@ -166,6 +168,7 @@ def _policy(message: pb.PutPolicyRequest, path: str = "") -> tuple[Metadata, Pol
 
 
 def _has_unknown_fields(message: Message) -> bool:
+    """Returns whether the message, or any nested message outside maps, has unknown fields."""
     if len(UnknownFieldSet(message)):
         return True
     for field, value in message.ListFields():

@@ -59,6 +59,7 @@ TABLE: Final = Table(
 
 
 def put_policy(t: Transition, command: PutPolicy) -> ApplyResult:
+    """Creates or updates a policy within the limits on their number, and emits a security event."""
     metadata, spec = command.metadata, command.spec
     if not is_dns_label(metadata.name) or (metadata.namespace and not is_dns_label(metadata.namespace)):
         raise InvalidArgument(f"{metadata.namespace!r}/{metadata.name!r} is no policy name", reason="BadName")
@@ -86,6 +87,7 @@ def put_policy(t: Transition, command: PutPolicy) -> ApplyResult:
 
 
 def delete_policy(t: Transition, command: DeletePolicy) -> ApplyResult:
+    """Deletes the policy, advances the table's epoch, and emits a security event."""
     before = t.state.table(Policy).get((command.namespace, command.name))
     if before is None:
         raise NotFound(f"{_name(command.namespace, command.name)} does not exist", reason="PolicyUnknown")

@@ -88,6 +88,7 @@ def unknown() -> PermissionDenied:
 
 
 def refuse_expired(secret: Secret, *, now_ms: int) -> None:
+    """Raises FailedPrecondition if the secret has expired."""
     if is_expired(secret, now_ms=now_ms):
         raise FailedPrecondition(
             f"secret {secret.metadata.namespace}/{secret.metadata.name} has expired",
@@ -97,6 +98,7 @@ def refuse_expired(secret: Secret, *, now_ms: int) -> None:
 
 
 def create(t: Transition, command: CreateAccessToken) -> ApplyResult:
+    """Records a token for one of an unexpired secret's audiences, and drops dead tokens for capacity."""
     key, token = (command.namespace, command.secret), command.token
     secret = _require_secret(t.state, key)
     refuse_expired(secret, now_ms=t.now_ms)
@@ -152,6 +154,7 @@ def revoke(t: Transition, command: RevokeAccessTokens) -> ApplyResult:
 
 
 def remove_all(t: Transition, key: Key) -> None:
+    """Deletes the records of all access tokens of one secret."""
     _store(t, key, ())
 
 

@@ -49,6 +49,7 @@ class Secrets:
         self._envelope = Envelope.of(backend.keyring)
 
     async def PutSecret(self, request: pb.PutSecretRequest, context: object) -> pb.PutSecretResponse:
+        """Creates or replaces a secret, or dry-runs that, and refuses to erase its values with empty data."""
         check_parts(request, _PARTS_MAX)
         wanted, data = _wanted(request, request.type), dict(request.data)
         metadata, _ = self._backend.merged("Secret", wanted.metadata, wanted.audiences)
@@ -80,6 +81,7 @@ class Secrets:
         return pb.CreateSecretResponse(secret=_shown(self._backend.state, wanted, result))
 
     async def UpdateSecret(self, request: pb.UpdateSecretRequest, context: object) -> pb.UpdateSecretResponse:
+        """Changes an existing secret's settings, and replaces, sets or removes its values if asked."""
         check_parts(request, _PARTS_MAX)
         name, data = required(request.name, "name"), dict(request.data)
         expected = expected_revision(request)
@@ -106,6 +108,7 @@ class Secrets:
         return pb.UpdateSecretResponse(secret=secret, changed=result.changed)
 
     async def RollbackSecret(self, request: pb.RollbackSecretRequest, context: object) -> pb.RollbackSecretResponse:
+        """Writes an earlier version's values as the secret's current version."""
         name = required(request.name, "name")
 
         def roll_back(state: State, envelope: Envelope) -> PutSecret:

@@ -17,6 +17,7 @@ class SecretAuditLog(BaseHandlers):
     async def GetSecretAuditLog(
         self, request: pb.GetSecretAuditLogRequest, context: object
     ) -> pb.GetSecretAuditLogResponse:
+        """Returns a page of the audit records about one secret, within the requested times."""
         wanted = Filter(
             (namespace_or_default(request.namespace),),
             since_ms=request.since_ms,

@@ -60,6 +60,7 @@ def sealed(state: State, envelope: Envelope, name: str, values: Mapping[str, byt
 
 
 def unsealed(envelope: Envelope, key: SealedKey) -> dict[str, bytes]:
+    """Decrypts the sealed key, and returns its credential entries by name."""
     return dict(SecretData.FromString(envelope.open_key(key)).entries)
 
 

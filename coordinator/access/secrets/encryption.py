@@ -67,6 +67,7 @@ class Envelope:
         return _decrypt(self._master_key(sealed.master_key), sealed.data_key, record.secret, f"key/{sealed.master_key}")
 
     def seal_key(self, key: bytes, *, name: str, namespace: str, master_key: int) -> SealedKey:
+        """Encrypts the key under that master key, bound to its name and namespace."""
         context = _key_context(name, namespace, master_key)
         return SealedKey(name, namespace, _encrypt(self._master_key(master_key), key, context), master_key)
 
@@ -100,11 +101,13 @@ def _key_context(name: str, namespace: str, master_key: int) -> bytes:
 
 
 def _encrypt(key: bytes, plain: bytes, context: bytes) -> bytes:
+    """Encrypts with AES-GCM and the context as associated data, and returns the nonce and ciphertext."""
     nonce = os.urandom(_NONCE_BYTES)
     return nonce + AESGCM(key).encrypt(nonce, plain, context)
 
 
 def _decrypt(key: bytes, sealed: bytes, secret: Secret, part: str) -> bytes:
+    """Decrypts one part of the secret, and raises Corrupt if it fails authentication."""
     try:
         return AESGCM(key).decrypt(sealed[:_NONCE_BYTES], sealed[_NONCE_BYTES:], _context(secret, part))
     except (InvalidTag, ValueError):  # ValueError: a nonce that is too short

@@ -63,6 +63,7 @@ class MasterKey(BaseHandlers):
         )
 
     async def RotateMasterKey(self, request: pb.RotateMasterKeyRequest, context: object) -> pb.RotateMasterKeyResponse:
+        """Begins a rotation of the master key and waits for it to finish, or raises DeadlineExceeded."""
         backend = self._backend
         if versions.schema_of_all(backend.state) < 15:
             # During an upgrade, older coordinators support only the single-entry command. No secret has a history then.
@@ -84,6 +85,7 @@ class MasterKey(BaseHandlers):
     async def MigrateMasterKey(
         self, request: pb.MigrateMasterKeyRequest, context: object
     ) -> pb.MigrateMasterKeyResponse:
+        """Begins the migration to another root key, and returns whether one was begun."""
         begun = await migrate(self._backend, actor=current().caller.actor, delete_backups=request.delete_backups)
         return pb.MigrateMasterKeyResponse(begun=begun)
 

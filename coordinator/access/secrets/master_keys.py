@@ -90,6 +90,7 @@ class FinishRotation(Command):
 
 
 def keys_of(state: State) -> MasterKeys:
+    """Returns the record of the master keys' state, or an empty default."""
     return state.table(MasterKeys).get(TABLE.key(_NONE), _NONE)
 
 
@@ -144,6 +145,7 @@ def _with(reports: tuple[CoordinatorReport, ...], report: CoordinatorReport) -> 
 
 
 def begin_rotation(t: Transition, command: BeginRotation) -> ApplyResult:
+    """Advances the master key's number and marks a rotation, adopting the candidate key if checked."""
     keys, number = keys_of(t.state), master_key_of(t.state) + 1
     if command.check:
         candidate = keys.candidate
@@ -201,6 +203,7 @@ def reseal_secrets(t: Transition, command: ResealSecrets) -> ApplyResult:
 
 
 def finish_rotation(t: Transition, command: FinishRotation) -> ApplyResult:
+    """Ends the rotation or migration and drops older external keys; refuses while anything is stale."""
     keys, number = keys_of(t.state), master_key_of(t.state)
     stale = next(stale_versions(t.state), None) or next(sealed_keys.stale_keys(t.state), None)
     if not keys.rotating or command.master_key != number or stale is not None:

@@ -48,6 +48,7 @@ class DeleteSecret(Command):
 
 
 def put_secret(t: Transition, command: PutSecret) -> ApplyResult:
+    """Stores a secret's next version and restarts its consumers, or updates only its settings."""
     secret, sealed = command.secret, command.sealed
     metadata = secret.metadata
     if not is_dns_name(metadata.name) or not is_dns_label(metadata.namespace):
@@ -113,6 +114,7 @@ def immutable(metadata: Metadata) -> FailedPrecondition:
 
 
 def delete_secret(t: Transition, command: DeleteSecret) -> ApplyResult:
+    """Deletes the secret with its history and access tokens, and emits a security event."""
     before = t.state.table(SecretRecord).get((command.namespace, command.name))
     if before is None:
         raise NotFound(f"secret {command.namespace}/{command.name} does not exist", reason="SecretMissing")

@@ -39,6 +39,7 @@ class AccessTokens:
     async def GenerateAccessToken(
         self, request: pb.GenerateAccessTokenRequest, context: object
     ) -> pb.GenerateAccessTokenResponse:
+        """Records an access token for the secret and audience, and returns it signed."""
         namespace, name = key = _key(request)
         audience, ttl_ms = required(request.audience, "audience"), request.ttl_ms or TTL_MS_DEFAULT
         refuse_violations(audience_violations((audience,), "audience"))
@@ -68,6 +69,7 @@ class AccessTokens:
     async def ListAccessTokens(
         self, request: pb.ListAccessTokensRequest, context: object
     ) -> pb.ListAccessTokensResponse:
+        """Returns the records of the secret's unexpired tokens, including revoked ones, oldest first."""
         key, state, now_ms = _key(request), self._backend.state, self._backend.clock.now_ms()
         if key not in state.table(SecretRecord):
             raise NotFound(f"secret {key[0]}/{key[1]} does not exist", reason="SecretMissing")
@@ -91,10 +93,12 @@ class AccessTokens:
     async def ValidateAccessToken(
         self, request: pb.ValidateAccessTokenRequest, context: object
     ) -> pb.ValidateAccessTokenResponse:
+        """Checks the bearer's access token and returns its record, without counting a use."""
         token, _ = self._check(await self._bearer(request))
         return pb.ValidateAccessTokenResponse(record=_to_proto(token))
 
     async def GetSecretValue(self, request: pb.GetSecretValueRequest, context: object) -> pb.GetSecretValueResponse:
+        """Returns the secret's values to a token's bearer, and counts a use if the token has a limit."""
         caller = await self._bearer(request)
         token, record = self._check(caller)
         data = self._values(record, request.key)  # first, so that a misspelt key costs no use

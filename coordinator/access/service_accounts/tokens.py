@@ -35,6 +35,7 @@ class ReplicaTokens:
     async def IssueReplicaToken(
         self, request: pb.IssueReplicaTokenRequest, context: object
     ) -> pb.IssueReplicaTokenResponse:
+        """Returns a token for a replica on the calling node that has a service account."""
         backend, node = self._backend, current().caller.name
         state = backend.state
         replica = state.replicas.get(request.replica_id)
@@ -91,6 +92,7 @@ class ReplicaTokens:
         )
 
     def _refuse_expired(self, expiry_ms: int, *, actor: str, token_id: str) -> None:
+        """Raises Unauthenticated, and notes the actor for the audit log, if the token has expired."""
         if expiry_ms <= self._backend.clock.now_ms():
             note_for_audit(actor=actor, token_id=token_id)
             raise Unauthenticated(

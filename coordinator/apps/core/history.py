@@ -120,5 +120,6 @@ def require_no_update(app: App) -> None:
 
 
 def emit(t: Transition, app: App, change: str, description: str, severity: Severity = Severity.INFO) -> None:
+    """Emits the event `app.CHANGE` about the app, in its namespace."""
     namespace = app.metadata.namespace
     t.emit(f"app.{change}", f"app/{namespace}/{app.metadata.name}", description, namespace=namespace, severity=severity)

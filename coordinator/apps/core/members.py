@@ -58,6 +58,7 @@ class Namespace(Mapping[Name, Any]):
 
 
 def resources_in(state: State, namespace: str) -> Namespace:
+    """Returns a view of all resources in the namespace, whichever app they belong to."""
     return Namespace(state, namespace)
 
 

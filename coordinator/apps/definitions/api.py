@@ -98,6 +98,7 @@ class Apps(KindHandlers[App, AppSpec]):
                 yield report
 
     async def GetAppContent(self, request: pb.GetAppContentRequest, context: object) -> pb.GetAppContentResponse:
+        """Returns a revision, by default the current one, with its decrypted content."""
         state = self._backend.state
         app = self.find(state, request)
         revision = find_revision(app, request.number or app.current.number)
@@ -105,6 +106,7 @@ class Apps(KindHandlers[App, AppSpec]):
         return pb.GetAppContentResponse(revision=to_proto(revision, pb.AppRevision), content=content)
 
     async def delete(self, request: pb.DeleteAppRequest, context: Any) -> Message:  # type: ignore[override]
+        """Deletes the app and its resources in one transaction, or dry-runs that, and lists the changes."""
         write = partial(delete_app, namespace=self.key(request)[0], request=request)
         outcome, _ = await transact(self._backend, write, dry_run=request.dry_run)
         outcome = outcome or Outcome()

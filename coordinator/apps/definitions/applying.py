@@ -308,6 +308,7 @@ class Applying:
         return request
 
     async def _put_resources(self) -> None:
+        """Stages the puts of the revision's resources; raises if stored configuration it needs is gone."""
         stage, changes = self._stage, self._outcome.changes
         written = [name for name, resource in self._wanted.items() if not resource.HasField("stored")]
         workloads = [self._labelled(name) for name in written if name[0] == "Workload"]

@@ -29,6 +29,7 @@ from cloudless.resources.hostgrant.model import HostGrant
 
 
 async def delete_app(stage: Stage, namespace: str, request: pb.DeleteAppRequest) -> Outcome:
+    """Stages the deletion of the app and its resources, except those to keep; returns each one's fate."""
     app, changes = find_app(stage.state, namespace, request.name), {}
     require_no_update(app)
     stage.intent = Intent(app=app.metadata, removes_app=True)

@@ -43,4 +43,5 @@ def _lost_variables(before: pb.AppSource, wanted: pb.AppSource) -> list[str]:
 
 
 def warning(name: str) -> str:
+    """Returns the warning that the next git commit will replace a deployment made by hand."""
     return f"app {name} follows a git repository, so the next commit replaces this deployment; to keep it, push it"

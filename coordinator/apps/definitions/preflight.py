@@ -145,6 +145,7 @@ def _refuse_entrances(
 
 
 def _cannot_start(app: Metadata, name: str, obstacle: StartObstacle, *, runs: bool) -> FailedPrecondition:
+    """Returns the error that the workload would not start, so that the app stays at its revision."""
     return FailedPrecondition(
         f"workload/{name} {WOULD_NOT_START}: {obstacle.message}; app {app.name} stays at its revision"
         + (", and the previous version still runs" if runs else ""),

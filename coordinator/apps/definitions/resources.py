@@ -55,6 +55,7 @@ def by_name(content: pb.AppContent, app: Metadata) -> dict[Name, pb.AppResource]
 
 
 def shown(name: Name) -> str:
+    """Returns the resource's name as `kind/name`, with the kind in lower case."""
     return f"{name[0].lower()}/{name[1][:253]}"
 
 
@@ -104,6 +105,7 @@ async def put_workloads(stage: Stage, puts: Sequence[PutWorkload], *, erase_data
 
 
 def _merge_denials(denials: Sequence[Denied]) -> Denied:
+    """Returns one denial with the first messages, all findings, and the longest remedy."""
     return Denied(
         "\n".join(denial.message for denial in denials[:_DENIED_SHOWN]),
         what=denials[0].what,
@@ -114,6 +116,7 @@ def _merge_denials(denials: Sequence[Denied]) -> Denied:
 
 
 async def delete(stage: Stage, namespace: str, name: Name, *, erase_data: bool) -> None:
+    """Stages one resource's deletion; refuses a workload's that would erase data without `erase_data`."""
     if name[0] != "Workload":
         await stage.call(f"Delete{name[0]}", stage.request(f"Delete{name[0]}", namespace=namespace, name=name[1]))
         return

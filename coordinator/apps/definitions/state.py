@@ -56,6 +56,7 @@ def _with_history(t: Transition, before: App | None, app: App) -> App:
 
 
 def put_app(t: Transition, command: PutApp) -> ApplyResult:
+    """Creates or updates the app's record, and applies any change to its git source."""
     key = command.metadata.namespace, command.metadata.name
     source = t.state.table(App).get(key, App()).spec.git
     result = _KIND.put(t, command)
@@ -64,11 +65,13 @@ def put_app(t: Transition, command: PutApp) -> ApplyResult:
 
 
 def delete_app(t: Transition, command: DeleteApp) -> ApplyResult:
+    """Deletes only the app's record, and refuses while an update is in progress."""
     history.require_no_update(t.state.table(App).get((command.namespace, command.name), App()))
     return _KIND.delete(t, command)
 
 
 def add_app_revision(t: Transition, command: AddAppRevision) -> ApplyResult:
+    """Adds a revision to the app's history, and refuses while an update is in progress."""
     app = history.find_app(t.state, command.namespace, command.name)
     history.require_no_update(app)
     history.add_revision(t, app, command.revision)

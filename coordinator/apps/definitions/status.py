@@ -16,6 +16,7 @@ from cloudless.resources.volume.model import PersistentVolume
 
 
 def status_with_routes(backends: Backends, app: App, resources: Namespace) -> AppStatus:
+    """Returns the app's status, changed to Degraded if it runs or sleeps and a route has an outage."""
     status = app_status(backends.state, app, resources)
     if status.phase in ("Running", "Sleeping"):
         own = owned(resources, app.metadata)

@@ -31,6 +31,7 @@ from cloudless.resources.app.updates import AppUpdateState
 
 class Updates(BaseHandlers):
     async def UpdateApp(self, request: pb.UpdateAppRequest, context: object) -> pb.UpdateAppResponse:
+        """Checks for newer images and, unless only a check is asked for, begins an update to them."""
         before, caller, images = await self._read(request), current().caller, NodeImages(self._backend)
         if self._backend.remembers():
             latest = before.stored.updates[-1:]
@@ -63,6 +64,7 @@ class Updates(BaseHandlers):
         return pb.UpdateAppResponse(state=to_proto(stored, pb.AppUpdateState), number=number, unprotected=outside)
 
     async def UndoAppUpdate(self, request: pb.UndoAppUpdateRequest, context: object) -> pb.UndoAppUpdateResponse:
+        """Begins or dry-runs the undoing of an update or revision, and lists the data it does not cover."""
         draft, actor = await self._read(request), current().caller.actor
         if number := starting.revision_to_undo(draft.state, draft.app):
             draft = await self._undo_revision(request, draft, number)
@@ -103,6 +105,7 @@ class Updates(BaseHandlers):
         return pb.CancelAppUpdateResponse(update=to_proto(draft.update, pb.AppUpdate))
 
     def _draft(self, request: pb.CancelAppUpdateRequest | pb.UndoAppUpdateRequest | pb.UpdateAppRequest) -> Draft:
+        """Returns a draft of the request's app on the current snapshot, without a read barrier."""
         store = self._backend.store
         app = find_app(store.snapshot.state, namespace_or_default(request.namespace), request.name)
         deadlines = Deadlines(store.now_ms(), store.clock_stability)

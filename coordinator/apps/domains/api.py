@@ -70,6 +70,7 @@ class Exposures(AcmeHandlers):
         self._users = Users(Envelope.of(backend.keyring))
 
     async def ListExposures(self, request: pb.ListExposuresRequest, context: object) -> pb.ListExposuresResponse:
+        """Returns the exposures and remembered audiences that the caller may see, or only the records."""
         caller, state = current().caller, self._backend.state
         only = None if request.all_namespaces else namespace_or_default(request.namespace)
 
@@ -93,6 +94,7 @@ class Exposures(AcmeHandlers):
         return await work_pool.compute(caller.share, answer)
 
     async def PutDomain(self, request: pb.PutDomainRequest, context: object) -> pb.PutDomainResponse:
+        """Creates or updates an app's domain in one transaction, and returns the plan and its routes."""
         namespace = namespace_or_default(request.namespace)
         asked = _asked(request, has_provider=bool(self._backend.config.oidc.issuer))
 
@@ -138,6 +140,7 @@ class Exposures(AcmeHandlers):
         return response
 
     async def DeleteDomain(self, request: pb.DeleteDomainRequest, context: object) -> pb.DeleteDomainResponse:
+        """Deletes the resources created for a domain and forgets its audience; refuses one from files."""
         namespace, host = namespace_or_default(request.namespace), resources.host_of(request.host)
 
         async def write(stage: Stage) -> None:
@@ -161,6 +164,7 @@ class Exposures(AcmeHandlers):
         return pb.DeleteDomainResponse()
 
     async def CheckDomain(self, request: pb.CheckDomainRequest, context: object) -> pb.CheckDomainResponse:
+        """Checks a domain's DNS, its ingresses' statuses and other ways in, and returns the results."""
         namespace, host = namespace_or_default(request.namespace), resources.host_of(request.host)
         state = self._backend.state
         found = await _ways(state, namespace)

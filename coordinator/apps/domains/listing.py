@@ -99,6 +99,7 @@ def _outage_fields(state: State, way: Way) -> dict[str, Any]:
 
 
 def to_message(state: State, way: Way) -> pb.Exposure:
+    """Converts a way in to an Exposure message, with its app, service, audience and outage."""
     kind, namespace, name = way.resource.key
     return pb.Exposure(
         type=way.type,

@@ -226,6 +226,7 @@ def _exposed(workload: WorkloadRecord, wanted: Wanted) -> set[int]:
 
 
 def _selects(service: Service, workload: WorkloadRecord) -> bool:
+    """Returns whether the service names the workload, or has a selector that matches its replicas."""
     spec, labels = service.spec, replica_labels(workload.metadata, workload.spec)
     return spec.workload == workload.metadata.name or (bool(spec.selector) and spec.selector.items() <= labels.items())
 

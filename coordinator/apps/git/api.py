@@ -28,6 +28,7 @@ WEBHOOK_BYTES_MAX: Final = 60 * 1024  # a connection without a credential may se
 
 class AppGit(BaseHandlers):
     async def SyncApp(self, request: pb.SyncAppRequest, context: object) -> pb.SyncAppResponse:
+        """Requests a sync with the app's repository, optionally with a rebuild or a takeover."""
         key = _key(request)
         role = role_in(current().caller, key[0]) if request.take_over else ""
         return pb.SyncAppResponse(state=await self._request(RequestAppSync(*key, request.rebuild, role)))
@@ -35,6 +36,7 @@ class AppGit(BaseHandlers):
     async def ApproveAppCommit(
         self, request: pb.ApproveAppCommitRequest, context: object
     ) -> pb.ApproveAppCommitResponse:
+        """Requests a sync that approves the commit, given as 7 to 64 hex digits; returns the git state."""
         if not re.fullmatch("[0-9a-f]{7,64}", request.commit):
             raise InvalidArgument("commit must be 7 to 64 hexadecimal digits", reason="BadValue")
         command = RequestAppSync(*_key(request), approved=request.commit)
@@ -71,6 +73,7 @@ class AppGit(BaseHandlers):
 
 
 def _key(request: pb.ApproveAppCommitRequest | pb.SyncAppRequest) -> tuple[str, str]:
+    """Returns the app's (namespace, name), and raises InvalidArgument unless both are DNS labels."""
     key = namespace_or_default(request.namespace), request.name
     if not all(map(is_dns_label, key)):
         raise InvalidArgument("the namespace or the name of the app is not valid", reason="BadValue")

@@ -49,6 +49,7 @@ _PASSING: Final = (
 
 
 def outdated() -> FailedPrecondition:
+    """Returns the error that the app's commit or settings have changed since the work was issued."""
     return FailedPrecondition("the app has another commit or other settings by now", reason="GitWorkOutdated")
 
 
@@ -66,6 +67,7 @@ def printable(text: str, length_max: int = MESSAGE_MAX) -> str:
 
 
 def commit_of(message: app_git_pb2.AppCommit) -> AppCommit:
+    """Converts the commit, cutting its subject and author to one line of printable text each."""
     subject, author = (" ".join(printable(text, 200).split()) for text in (message.subject, message.author))
     return AppCommit(message.id, subject, author)
 

@@ -107,5 +107,6 @@ class GitController(LeaderLoop):
         return ""
 
     async def _propose(self, command: Command | None) -> None:
+        """Proposes the command in the leader's current term, and does nothing for None."""
         if command is not None:
             await self._store.propose(command, actor=ACTOR, term=self.term)

@@ -86,6 +86,7 @@ class Followers(BaseHandlers):
         return app
 
     async def WaitForGitWork(self, request: pb.WaitForGitWorkRequest, context: object) -> pb.WaitForGitWorkResponse:
+        """Returns the follower's work once it differs from the known version, or after a timeout."""
         seen: State | None = None
         now_ms = self._backend.clock.now_ms()
         for _ in range(int(WAIT_S / _LOOK_S)):
@@ -99,6 +100,7 @@ class Followers(BaseHandlers):
         return response
 
     async def GetGitSecrets(self, request: pb.GetGitSecretsRequest, context: object) -> pb.GetGitSecretsResponse:
+        """Returns the decrypted git credentials and `.env` file of the app's source."""
         app, response = self._app(self._backend.state, request.app), pb.GetGitSecretsResponse()
         namespace, (source, _) = app.metadata.namespace, followed(app)
         if source.credentials_secret:
@@ -114,6 +116,7 @@ class Followers(BaseHandlers):
     async def GetGitDeployment(
         self, request: pb.GetGitDeploymentRequest, context: object
     ) -> pb.GetGitDeploymentResponse:
+        """Returns what a build needs: adopted names, reusable images, target nodes and the architecture."""
         from cloudless.deploy import compose_apps  # the parser's packages are slow to import
         from cloudless.manifest.compose_model import ComposeModel
 
@@ -139,6 +142,8 @@ class Followers(BaseHandlers):
     async def ReportGitProgress(
         self, request: pb.ReportGitProgressRequest, context: object
     ) -> pb.ReportGitProgressResponse:
+        """Stores a follower's progress and returns the git state; raises if the epoch has changed."""
+
         def record(state: State) -> RecordAppGit:
             """Builds the command that stores the reported progress in the app's git status."""
             app = self._app(state, request.app)
@@ -157,6 +162,7 @@ class Followers(BaseHandlers):
         return pb.ApplyGitCommitResponse()
 
     async def ImportBuiltImage(self, stream: BuiltImageStream, context: object) -> None:
+        """Streams a built image to a permitted node, and refuses unless the app is being built."""
         start, state = await start_message(stream, "ImportBuiltImage"), self._backend.state
         name, _, tag = start.reference.partition(":")
         app, node = self._app(state, name), state.nodes[current().caller.claims.node_id]

@@ -37,6 +37,7 @@ class NotRunning:
 
 
 def is_managed(record: WorkloadRecord) -> bool:
+    """Returns whether the workload has the labels of those that the git controller manages."""
     return MANAGED.items() <= record.metadata.labels.items()
 
 

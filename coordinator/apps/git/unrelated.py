@@ -51,6 +51,8 @@ def may_bring_images(state: State, app: App, repeated: AppRevision, *, has_retur
 
 
 def changes_only_images(before: State, after: State, namespace: str, outcome: Outcome) -> bool:
+    """Returns whether the outcome changes nothing but workloads whose metadata and spec stay equal."""
+
     def is_as_before(name: str) -> bool:
         old, new = before.workloads[namespace, name], after.workloads[namespace, name]
         return (old.metadata, old.spec) == (new.metadata, new.spec)

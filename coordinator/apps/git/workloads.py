@@ -72,6 +72,7 @@ def build_spec(app: App, *, own_users: bool) -> s.WorkloadSpec:
 
 @lru_cache(maxsize=256)
 def _build_spec(work: tuple[str, ...], image: str, own_users: bool) -> s.WorkloadSpec:
+    """Returns the spec of the job that fetches a commit, builds its images and applies it."""
     builder = s.Container(
         name="build",
         image=image,
@@ -107,9 +108,11 @@ def _build_spec(work: tuple[str, ...], image: str, own_users: bool) -> s.Workloa
 
 
 def is_follower(spec: s.WorkloadSpec) -> bool:
+    """Returns whether the spec equals the follower's, apart from its placement."""
     return replace(spec, placement=FOLLOWER.placement) == FOLLOWER
 
 
 def is_build_of(spec: s.WorkloadSpec, app: App) -> bool:
+    """Returns whether the spec equals that of the app's present build job, apart from its placement."""
     wanted = build_spec(app, own_users=spec.security_context is not None)
     return replace(spec, placement=wanted.placement) == wanted

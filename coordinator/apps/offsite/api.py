@@ -113,6 +113,7 @@ class Offsite(BaseHandlers):
     async def PutOffsiteTarget(
         self, request: pb.PutOffsiteTargetRequest, context: object
     ) -> pb.PutOffsiteTargetResponse:
+        """Tests the bucket, stores the off-site target with its credentials, and starts a read-back."""
         backend, target = self._backend, from_proto(request.target, OffsiteTarget)
         refuse_violations(violations(target))
         await backend.store.read_barrier()
@@ -164,12 +165,14 @@ class Offsite(BaseHandlers):
     async def DeleteOffsiteTarget(
         self, request: pb.DeleteOffsiteTargetRequest, context: object
     ) -> pb.DeleteOffsiteTargetResponse:
+        """Unsets the fabric's off-site target, without deleting anything in its bucket."""
         await self._backend.write(SetOffsiteTarget())
         return pb.DeleteOffsiteTargetResponse()
 
     async def ReadBackOffsiteTarget(
         self, request: pb.ReadBackOffsiteTargetRequest, context: object
     ) -> pb.ReadBackOffsiteTargetResponse:
+        """Marks all saved apps and copies to be verified again and reads the bucket back, if there is one."""
         await self._backend.store.read_barrier()
         if (protection := protection_of(self._backend.state)).offsite is not None:
             unread = tuple(replace(app, digest="", failure="") for app in protection.saved_apps)
@@ -182,6 +185,7 @@ class Offsite(BaseHandlers):
     async def GetOffsiteStatus(
         self, request: pb.GetOffsiteStatusRequest, context: object
     ) -> pb.GetOffsiteStatusResponse:
+        """Returns the target, its coverage and its saved apps and copies; without one, its suspension."""
         state = self._backend.state
         if (target := protection_of(state).offsite) is None:
             return self._suspension(state)
@@ -209,6 +213,7 @@ class Offsite(BaseHandlers):
         )
 
     def _coverage(self, state: State, target: OffsiteTarget) -> pb.GetOffsiteStatusResponse:
+        """Returns which data the target covers, comparing each app's saved copy with its present state."""
         envelope, key = Envelope.of(self._backend.keyring), self._backend.keyring.derive(backups.DIGEST_PURPOSE)
         resources_in = functools.cache(functools.partial(members.resources_in, state))
 

@@ -130,6 +130,7 @@ def matches(backup: pb.AppBackup, digest: str, key: bytes) -> bool:
 
 
 def data_digest(snapshots: Iterable[pb.AppBackupSnapshot]) -> str:
+    """Returns 16 hex digits of a hash of the snapshots' volumes and ids, not of their contents."""
     return hashlib.sha256(repr([(snap.volume, snap.id, snap.newest_id) for snap in snapshots]).encode()).hexdigest()[
         :16
     ]

@@ -84,6 +84,7 @@ class CopyLoop(LeaderLoop):
         return 0.0 if due else None
 
     def _is_due(self, last: SavedCopy | None) -> bool:
+        """Returns whether the copy is new or untried, or its retry or recheck interval has passed."""
         if last is None or last.wanted not in self._tried_at_ms:
             return True
         waited_ms = self.backend.store.now_ms() - self._tried_at_ms[last.wanted]

@@ -153,6 +153,7 @@ def _local(state: State, references: Iterable[str]) -> list[str]:
 
 
 def _is_covered(state: State, volume: PersistentVolume, target: OffsiteTarget) -> bool:
+    """Returns whether the volume has a snapshot schedule whose destination is the off-site target."""
     policy = policy_of(state, volume)
     return bool(policy.schedule) and policy.destination == target.destination
 

@@ -205,6 +205,7 @@ class Saver:
 
     @contextlib.contextmanager
     def _repository(self, app: SavedApp) -> Iterator[Repository]:
+        """Opens the app's repository at the target for a block; raises Unavailable during an outage."""
         if self._outage:
             raise Unavailable(self._outage)
         _, name = self._place(app)

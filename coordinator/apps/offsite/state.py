@@ -92,6 +92,7 @@ def set_target(t: Transition, command: SetOffsiteTarget) -> ApplyResult:
 
 
 def record_saved_apps(t: Transition, command: RecordSavedApps) -> ApplyResult:
+    """Merges saved apps into the record and drops forgotten ones, unless the target has changed."""
     before = protection_of(t.state)
     if before.offsite is None or before.offsite.since_ms != command.since_ms:
         return t.accepted("unchanged")

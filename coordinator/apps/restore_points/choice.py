@@ -33,6 +33,7 @@ def listed(state: State, app: App) -> list[RestorePoint]:
 
 
 def problem_of(state: State, point: RestorePoint) -> str:
+    """Returns a message about the point's first snapshot that cannot be restored, or ""."""
     for part in point.volumes:
         snapshot = snapshot_of(state, point.metadata.namespace, part)
         if snapshot is None or not is_restorable(state, snapshot):
@@ -41,6 +42,7 @@ def problem_of(state: State, point: RestorePoint) -> str:
 
 
 def status_of(state: State, app: App, point: RestorePoint) -> RestorePointStatus:
+    """Returns a restore point's problem, where it is stored, its last test and the data it lacks."""
     namespace, problem = point.metadata.namespace, problem_of(state, point)
     snapshots = [found for part in point.volumes if (found := snapshot_of(state, namespace, part))]
     tested_at_ms = [restored_at_ms(state, snapshot) for snapshot in snapshots]

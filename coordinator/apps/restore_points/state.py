@@ -24,6 +24,7 @@ class RecordRestorePoints(Command):
 
 
 def record_restore_points(t: Transition, command: RecordRestorePoints) -> ApplyResult:
+    """Deletes the removed restore points, and stores the new ones whose app still exists."""
     for metadata in command.removed:
         if (key := (metadata.namespace, metadata.name)) in t.state.table(RestorePoint):
             t.remove(TABLE, key)

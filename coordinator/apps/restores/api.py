@@ -53,6 +53,7 @@ class RestorePoints(BaseHandlers):
         return pb.ListRestorePointsResponse(points=points)
 
     async def RestoreApp(self, request: pb.RestoreAppRequest, context: object) -> pb.RestoreAppResponse:
+        """Begins an app's return to a restore point's data and revision, after a dry run and checks."""
         response, actor = pb.RestoreAppResponse(), current().caller.actor
         if not self._backend.remembers():
             await self._read_back(request)
@@ -104,6 +105,7 @@ class RestorePoints(BaseHandlers):
 
 
 def _app_of(state: State, request: pb.ListRestorePointsRequest | pb.RestoreAppRequest) -> App:
+    """Validates the request's name, and returns its app or raises if there is none."""
     namespace = namespace_or_default(request.namespace)
     refuse_violations(validate_metadata(Metadata(request.name, namespace)))
     return find_app(state, namespace, request.name)

@@ -55,6 +55,7 @@ class UpdateLoop(ReconcileLoop[State, Key]):
         self._returned: deque[tuple[Key, int]] = deque(maxlen=1024)  # updates whose tags were pointed back
 
     def begin_term(self) -> None:
+        """Forgets the questions to nodes and their answers, and begins the leader's term."""
         self._asked, self._answers = {}, {}
         super().begin_term()
 
@@ -98,6 +99,7 @@ class UpdateLoop(ReconcileLoop[State, Key]):
         self.mark(key)
 
     async def _pull(self, draft: Draft) -> Answer:
+        """Has the nodes pull the update's new images, and returns their problems as the answer."""
         digests = {image.reference: image.after for image in draft.update.images}
         return Answer(problems=await self._images.pull(draft.namespace, starting.members(draft), digests))
 

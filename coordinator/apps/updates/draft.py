@@ -69,6 +69,7 @@ class Draft:
         self.reset()
 
     def reset(self) -> None:
+        """Discards the collected commands and events, and returns to the app's stored update state."""
         self.stored = self.app.update or AppUpdateState()
         self.commands: list[Command] = []
         self._advance = AdvanceAppUpdate(self.namespace, self.name, self.index)
@@ -103,6 +104,7 @@ class Draft:
         self.stored = replace(self.stored, updates=(*self.stored.updates[:-1], replace(self.update, **fields)))
 
     def change_volume(self, name: str, **fields: object) -> None:
+        """Sets fields of the named volume's entry in the draft's update, not of the volume itself."""
         self.change(
             volumes=tuple(
                 replace(volume, **fields) if volume.name == name else volume for volume in self.update.volumes
@@ -123,6 +125,7 @@ class Draft:
         self.emit(f"update_{word}", result, _SEVERITIES.get(phase, Severity.WARNING))
 
     def emit(self, word: str, text: str, severity: Severity = Severity.INFO) -> None:
+        """Adds an event to the draft, to be emitted when its commands are applied."""
         event = Event(type=word, severity=severity, description=text)
         self._advance = replace(self._advance, events=(*self._advance.events, event))
 
@@ -188,10 +191,12 @@ class Draft:
     # Volumes
 
     def volume(self, name: str) -> PersistentVolume | None:
+        """Returns the namespace's volume of that name, or None if it is missing or being deleted."""
         found = self.state.table(PersistentVolume).get((self.namespace, name))
         return None if found is None or found.deleting else found
 
     def snapshot(self, name: str) -> VolumeSnapshot | None:
+        """Returns the namespace's snapshot of that name, or None if it is missing or being deleted."""
         found = self.state.table(VolumeSnapshot).get((self.namespace, name))
         return None if found is None or found.deleting else found
 
@@ -206,5 +211,6 @@ class Draft:
         self.change_volume(of.name, epoch=epoch, **{purpose: metadata.name})
 
     def delete_snapshot(self, name: str) -> None:
+        """Adds a command that deletes the snapshot, unless it is missing or already being deleted."""
         if self.snapshot(name) is not None:
             self.commands.append(DeleteVolumeSnapshot(self.namespace, name))

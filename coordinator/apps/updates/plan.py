@@ -80,6 +80,7 @@ def plan(draft: Draft, answer: Answer | None, *, leading_since_ms: int) -> None:
 
 
 def _prune_snapshots(draft: Draft) -> None:
+    """Adds deletions of the app's expired snapshots, and polls again while a volume is unavailable."""
     for snapshot in volumes.expired_snapshots(draft.state, draft.app):
         draft.delete_snapshot(snapshot.metadata.name)
     if not all(is_available(draft.state, volume) for volume in volumes.written_volumes(draft.state, draft.app)):

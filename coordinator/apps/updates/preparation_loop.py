@@ -53,6 +53,7 @@ class PreparationLoop(ReconcileLoop[State, WorkloadKey]):
         self._waiting: set[WorkloadKey] = set()  # for siblings or snapshots
 
     def begin_term(self) -> None:
+        """Forgets the pulls and the waiting workloads, and begins the leader's term."""
         self._pulls, self._waiting = {}, set()
         super().begin_term()
 

@@ -40,6 +40,7 @@ class Preparing:
     """Plans one step of one workload's preparation. `index` is the log index of `state`."""
 
     def __init__(self, state: State, record: WorkloadRecord, *, index: int, deadlines: Deadlines) -> None:
+        """Looks up the workload's app, and what would keep it from starting if it must stop first."""
         assert record.preparation is not None
         self._state, self._record, self._index, self._deadlines = state, record, index, deadlines
         self._stored, self._namespace = record.preparation, record.metadata.namespace

@@ -60,6 +60,7 @@ class RevisionSnapshots:
     """Plans the snapshots for the preparation of `record`. The volumes are those that its `group` can write."""
 
     def __init__(self, state: State, record: WorkloadRecord, group: Sequence[WorkloadRecord], app: App | None) -> None:
+        """Selects the written volumes to snapshot before the revision, and lists the data left out."""
         assert record.preparation is not None
         self._state, self._record, self._preparation, self._app = state, record, record.preparation, app or App()
         self._namespace, self._policy = record.metadata.namespace, volumes.policy_of(self._app)
@@ -215,5 +216,6 @@ def taken_before(state: State, app: App, number: int, volume: PersistentVolume) 
 
 
 def _purpose(snapshot: VolumeSnapshot) -> str:
+    """Returns the snapshot's purpose label if it belongs to an app, and otherwise ""."""
     labels = snapshot.metadata.labels
     return labels.get(volumes.PURPOSE, "") if volumes.OF_APP in labels else ""

@@ -249,11 +249,13 @@ def _list_references(changes: Iterable[AppImageChange]) -> str:
 
 
 def _impossible(draft: Draft, why: str, remedy: str) -> FailedPrecondition:
+    """Returns the UpdateImpossible error for the app, with the reason also in its `why` attribute."""
     error = UpdateImpossible(f"app {draft.name} cannot be updated: {why}", reason="UpdateImpossible", remedy=remedy)
     error.why = why
     return error
 
 
 def _no_undo(why: str, remedy: str, draft: Draft) -> FailedPrecondition:
+    """Returns the UndoImpossible error for the app, with the reason and the remedy."""
     what = f"app {draft.name} cannot return to the state before its update: {why}"
     return FailedPrecondition(what, reason="UndoImpossible", remedy=remedy)

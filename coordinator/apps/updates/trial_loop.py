@@ -54,6 +54,7 @@ class TrialLoop(ReconcileLoop[State, Key]):
         self._returning: set[tuple[Key, int]] = set()
 
     def begin_term(self) -> None:
+        """Forgets the trials and the returns in progress, and begins the leader's term."""
         self._trials, self._returning = {}, set()
         super().begin_term()
 

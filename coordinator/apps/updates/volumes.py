@@ -65,6 +65,7 @@ def unprotected(state: State, app: App, covered: Iterable[str]) -> list[str]:
 
 
 def described(volume: PersistentVolume) -> str:
+    """Returns "volume NAME", followed by its location in parentheses if it is external."""
     place = external_location(volume.spec)
     return f"volume {volume.metadata.name}{f' ({place})' if place else ''}"
 
@@ -82,6 +83,7 @@ def sharing(state: State, app: App, volume: str) -> str:
 
 
 def snapshot_obstacle(state: State, volume: PersistentVolume) -> str:
+    """Returns why the volume cannot be snapshotted now, or "" if it can."""
     name, status = volume.metadata.name, volume.status
     if status.phase is not VolumePhase.READY or volume.deleting:
         return f"volume {name} is {'being deleted' if volume.deleting else status.phase}"
@@ -92,6 +94,7 @@ def snapshot_obstacle(state: State, volume: PersistentVolume) -> str:
 
 
 def restore_obstacle(state: State, app: App, volume: PersistentVolume) -> str:
+    """Returns why the volume could not be restored, such as being shared, or "" if it could."""
     name = volume.metadata.name
     why = starts.restore(state, volume, "").obstacle
     return sharing(state, app, name) or (why and f"volume {name} could not be restored: {why}")

@@ -180,6 +180,7 @@ class ReadDelay:
         self._late_ms.append(late_ms)
 
     def behind_ms(self, *, now_ms: int) -> int:
+        """Advances the measurement to `now_ms`, and returns how far reading is behind."""
         self._turn(now_ms)
         return self._behind_ms
 

@@ -37,6 +37,7 @@ class SessionClaim:
 
 
 def spoke_at_ms(claim: SessionClaim) -> int:
+    """Returns when the claimant last sent a heartbeat, or when it was last heard if that is unknown."""
     return claim.heard_at_ms if claim.spoke_at_ms is None else claim.spoke_at_ms
 
 

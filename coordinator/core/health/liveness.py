@@ -54,6 +54,7 @@ class Timeouts:
 
     @classmethod
     def of(cls, *, heartbeat_interval_ms: int, heartbeat_misses: int, node_lease_ms: int) -> Timeouts:
+        """Derives the liveness timeouts from the heartbeat interval, the allowed misses and the lease."""
         timeout_ms = heartbeat_interval_ms * heartbeat_misses
         return_ms = max(3 * timeout_ms, RETURN_MS_MIN)
         return cls(timeout_ms, heartbeat_interval_ms, 2 * heartbeat_interval_ms, return_ms, node_lease_ms)

@@ -32,6 +32,7 @@ _NOT_STARTED: Final = frozenset({ReplicaPhase.ASSIGNED, ReplicaPhase.PREPARING, 
 
 
 def is_supported(state: State) -> bool:
+    """Returns whether all coordinators know the log schema of health records."""
     return versions.schema_of_all(state) >= SCHEMA
 
 

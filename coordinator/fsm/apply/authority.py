@@ -57,6 +57,7 @@ def acknowledge(t: Transition, command: AcknowledgeAuthority) -> ApplyResult:
 
 
 def finish(t: Transition, command: FinishAuthorityRotation) -> ApplyResult:
+    """Ends an issuing or reverting rotation: the CA becomes stable, and the other root is dropped."""
     _expect(t, command.step, ISSUING, REVERTING)
     _enter(t, STABLE, other="")
     return t.accepted("configured")

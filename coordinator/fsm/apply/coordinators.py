@@ -29,6 +29,7 @@ _EVENT_TYPE: Final = re.compile(r"(?:security|cluster)\.[a-z][a-z_]{0,53}")
 
 
 def enroll_coordinator(t: Transition, command: EnrollCoordinator) -> ApplyResult:
+    """Uses up the join token and records the coordinator; a repeated enrollment changes nothing."""
     before = enrolled(t.state, command)
     if before is not None:
         return t.accepted("unchanged", revision=before.revision)
@@ -127,6 +128,7 @@ def announce_coordinator(t: Transition, command: AnnounceCoordinator) -> ApplyRe
 
 
 def remove_coordinator(t: Transition, command: RemoveCoordinator) -> ApplyResult:
+    """Marks the coordinator as removed and keeps its record; the last one cannot be removed."""
     before = t.state.coordinators.get(command.coordinator_id)
     if before is None:
         raise NotFound(f"coordinator {command.coordinator_id} does not exist", reason="CoordinatorUnknown")
@@ -153,6 +155,7 @@ def remove_coordinator(t: Transition, command: RemoveCoordinator) -> ApplyResult
 
 
 def record_event(t: Transition, command: RecordEvent) -> ApplyResult:
+    """Validates a security or cluster event from outside the log, and emits it."""
     if not _EVENT_TYPE.fullmatch(command.type):
         raise InvalidArgument(
             f"{command.type[:80]!r} is no type of event that may be recorded",
@@ -192,6 +195,7 @@ def _check_about(name: str, version: str, log_schema: int) -> None:
 
 
 def _check_addresses(*lists: Sequence[str]) -> None:
+    """Raises InvalidArgument if a list has too many addresses, or an address is too long."""
     for addresses in lists:
         if len(addresses) > ADDRESSES_MAX or any(len(address) > _ADDRESS_MAX for address in addresses):
             raise InvalidArgument(

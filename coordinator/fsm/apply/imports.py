@@ -60,6 +60,7 @@ TABLE: Final = Table(
 
 
 def record_import(t: Transition, command: RecordImport) -> ApplyResult:
+    """Updates the image name's import record; at the limit, a new name evicts the oldest record."""
     records = t.state.table(ImportedImage)
     before = records.get(("", command.name))
     after = _with_import(before or ImportedImage(command.name), command)

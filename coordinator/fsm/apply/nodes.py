@@ -29,6 +29,7 @@ _USED_BY_KEPT: Final = 1000  # node names kept per multi-use token
 
 
 def enroll_node(t: Transition, command: EnrollNode) -> ApplyResult:
+    """Counts a use of the join token, and creates the node or updates it with its new certificate."""
     name = command.node_id
     token = admitting_token(t.state, command, now_ms=t.now_ms)
     before = t.state.nodes.get(name)
@@ -103,6 +104,7 @@ def _usable_token(state: State, command: EnrollNode, *, now_ms: int) -> JoinToke
 
 
 def renew_certificate(t: Transition, command: RenewCertificate) -> ApplyResult:
+    """Stores the node's new key digest, certificate serial and expiry, and emits an event."""
     node = t.node(command.node_id)
     if not command.public_key_sha256:
         raise InvalidArgument("a certificate is for a key", reason="NodeKeyMissing")
@@ -119,6 +121,7 @@ def renew_certificate(t: Transition, command: RenewCertificate) -> ApplyResult:
 
 
 def update_node(t: Transition, command: UpdateNode) -> ApplyResult:
+    """Changes the node's cordon, drain, labels and taints; a drain cordons it, and an uncordon ends one."""
     before = t.node(command.node_id)
     _check_labels(command.set_labels)
     for taint in command.set_taints:
@@ -277,6 +280,7 @@ def _evict_over_capacity(t: Transition, node: Node) -> None:
 
 
 def remove_node(t: Transition, command: RemoveNode) -> ApplyResult:
+    """Removes the node with its replicas and abandons its volumes; replicas block this unless forced."""
     node = t.node(command.node_id)
     check_node_removal(t, node, abandon=command.abandon_volumes)
     held = t.state.replicas_on(node.id)

@@ -51,6 +51,7 @@ _WAITS: Final = {DEPENDENCY: "WaitingForDependency", fencing.FENCE: "WaitingForP
 
 
 def apply_plan(t: Transition, command: ApplyPlan) -> ApplyResult:
+    """Marks the plan's lost replicas, and carries out the rest of it unless it is outdated."""
     record = t.workload(command.namespace, command.workload, even_if_deleting=True)
     before = t.state
     for replica_id in command.lost:
@@ -213,6 +214,7 @@ def _node_obstacle(node: Node | None) -> tuple[str, str] | None:
 
 
 def _assign(t: Transition, replica: Replica, decision: PlacementDecision, fragment: ResourceAmounts) -> None:
+    """Stores the replica as assigned to the decision's node with its reservation, and emits an event."""
     t.put_replica(
         replace(
             replica,

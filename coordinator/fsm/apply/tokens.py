@@ -27,6 +27,7 @@ _PATTERN: Final = re.compile(r"[a-z0-9*?-]{1,63}")
 
 
 def create_token(t: Transition, command: CreateToken) -> ApplyResult:
+    """Validates and stores a new join token, and deletes old ones."""
     token = command.token
     if not token.id:
         raise InvalidArgument("a join token needs an id", reason="TokenIdMissing")
@@ -65,6 +66,7 @@ def create_token(t: Transition, command: CreateToken) -> ApplyResult:
 
 
 def _check_coordinator_token(state: State, token: JoinToken) -> None:
+    """Raises unless the token names an unused coordinator id, has one use and has no node settings."""
     name = token.coordinator_id
     if not is_name(COORDINATOR, name):
         raise InvalidArgument(f"{name[:80]!r} is no id of a coordinator", reason="BadCoordinatorId")
@@ -133,6 +135,7 @@ def _forget_old(t: Transition) -> None:
 
 
 def revoke_token(t: Transition, command: RevokeToken) -> ApplyResult:
+    """Marks the join token as revoked, and keeps its record."""
     token = t.state.tokens.get(command.token_id)
     if token is None:
         raise NotFound(f"join token {command.token_id} does not exist", reason="TokenUnknown")

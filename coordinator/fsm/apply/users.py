@@ -18,6 +18,7 @@ from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 
 
 def put_user(t: Transition, command: PutUser) -> ApplyResult:
+    """Creates the user or replaces its bindings; refuses a revoked name, or the loss of the last admin."""
     user = command.user
     if not is_dns_label(user.name):
         raise InvalidArgument(f"{user.name!r} is no user name", reason="BadUserName")
@@ -43,6 +44,7 @@ def put_user(t: Transition, command: PutUser) -> ApplyResult:
 
 
 def revoke_user(t: Transition, command: RevokeUser) -> ApplyResult:
+    """Marks the user as revoked and keeps the record, unless that would leave no admin."""
     user = t.state.users.get(command.name)
     if user is None:
         raise NotFound(f"user {command.name} does not exist", reason="UserUnknown")

@@ -34,6 +34,7 @@ _NAMED_MAX: Final = 5
 
 
 def report_volumes(t: Transition, command: ReportVolumes) -> ApplyResult:
+    """Applies a node's observed and unknown volumes, their growth and its disk headroom."""
     node = t.node(command.node_id)
     before = t.state
     keys = {volume.status.uid: TABLE.key(volume) for volume in volumes_on(t.state, node.id)}
@@ -143,6 +144,7 @@ def _lose(t: Transition, volume: PersistentVolume, why: str) -> None:
 
 
 def _stop_holders(t: Transition, volume: PersistentVolume, reason: str) -> None:
+    """Marks every replica that holds the volume as stopping, with the reason."""
     for replica in holders(t.state, volume):
         if not replica.stopping:
             t.put_replica(replace(replica, stopping=True, stop_reason=reason))

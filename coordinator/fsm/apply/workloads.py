@@ -44,6 +44,7 @@ _STOPS_SCHEMA: Final = 17
 
 
 def put_workload(t: Transition, command: PutWorkload) -> ApplyResult:
+    """Creates or updates a workload, with a new generation if its template or image digests change."""
     metadata, spec = command.metadata, command.spec
     before = t.state.workloads.get((metadata.namespace, metadata.name))
     same_spec = before is not None and (before.spec is spec or before.spec == spec)
@@ -148,6 +149,7 @@ def _check_host_ports(t: Transition, spec: WorkloadSpec) -> None:
 
 
 def scale_workload(t: Transition, command: ScaleWorkload) -> ApplyResult:
+    """Sets the replica count within the same generation, and refuses system workloads, jobs and crons."""
     before = t.workload(command.namespace, command.name)
     if before.spec.type is WorkloadType.SYSTEM:
         raise FailedPrecondition(
@@ -173,6 +175,7 @@ def scale_workload(t: Transition, command: ScaleWorkload) -> ApplyResult:
 
 
 def restart_workload(t: Transition, command: RestartWorkload) -> ApplyResult:
+    """Starts a new generation with the same spec and image digests, which replaces the replicas."""
     before = t.workload(command.namespace, command.name)
     check_admission(t, command.admission, before, before.metadata)
     record = replace(before, updated_at_ms=t.now_ms)
@@ -230,6 +233,7 @@ def amend_generation(t: Transition, command: AmendGeneration) -> ApplyResult:
 
 
 def delete_workload(t: Transition, command: DeleteWorkload) -> ApplyResult:
+    """Removes a workload without replicas, or else marks it as deleting and stops its replicas."""
     key = (command.namespace, command.name)
     record = t.workload(*key, even_if_deleting=True)
     if record.deleting:

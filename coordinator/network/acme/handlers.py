@@ -33,6 +33,7 @@ class AcmeHandlers:
         self._backend, self._check_directory = backend, check_directory
 
     async def GetAcme(self, request: pb.GetAcmeRequest, context: object) -> pb.GetAcmeResponse:
+        """Returns the ACME CA in effect and where it is configured, or an empty response if there is none."""
         settings, state = self._backend.config.acme, self._backend.state
         choice = chosen(settings, state)
         if not choice.config.directory_url:
@@ -47,6 +48,7 @@ class AcmeHandlers:
         )
 
     async def PutAcme(self, request: pb.PutAcmeRequest, context: object) -> pb.PutAcmeResponse:
+        """Stores the fabric's ACME CA once its terms are accepted, unless the settings name a CA."""
         settings, before = self._backend.config.acme, agreement_of(self._backend.state)
         if settings.directory_url:
             if _is_satisfied_by(request, settings.directory_url) and settings.agree_to_terms:
@@ -78,6 +80,7 @@ class AcmeHandlers:
         )
 
     async def DeleteAcme(self, request: pb.DeleteAcmeRequest, context: object) -> pb.DeleteAcmeResponse:
+        """Clears the fabric's ACME agreement, or refuses if the coordinator's settings name a CA."""
         if directory := self._backend.config.acme.directory_url:
             raise _settings_precedence_error(directory)
         return pb.DeleteAcmeResponse(changed=(await self._backend.write(SetAcmeAgreement())).changed)
@@ -110,6 +113,7 @@ def _directory(url: str) -> str:
 
 
 def _checked_contact(text: str) -> str:
+    """Returns the email address without `mailto:`, or "" for none; raises if it is malformed."""
     address = text.strip().removeprefix("mailto:")
     if address and not (address.isascii() and address.isprintable() and _EMAIL.fullmatch(address)):
         message = f"{address[:80]!r} is not an email address"

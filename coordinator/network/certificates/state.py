@@ -59,6 +59,7 @@ def order_secret(host: str) -> str:
 
 
 def _secret_name(prefix: str, host: str) -> str:
+    """Returns `prefix.host`, or the prefix with a hash of the host if that is not a valid DNS name."""
     name = f"{prefix}.{host}"
     return name if is_dns_name(name) else f"{prefix}-{hashlib.sha256(host.encode()).hexdigest()[:32]}"
 
@@ -117,6 +118,8 @@ def _with_secret(t: Transition, record: HostCertificate, command: PutSecret) -> 
 
 
 def _emit_events(t: Transition, before: HostCertificate, record: HostCertificate) -> None:
+    """Emits an ingress event for each new order, certificate or failure in the record."""
+
     def emit(word: str, description: str, severity: Severity = Severity.INFO) -> None:
         resource = f"ingress/{record.namespace}/{record.ingress}"
         t.emit(f"certificate.{word}", resource, description, namespace=record.namespace, severity=severity)

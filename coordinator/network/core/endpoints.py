@@ -60,6 +60,7 @@ class Selection:
         return tuple({key: None for part in service.spec.parts for key in self._workloads_of(namespace, part)})
 
     def _workloads_of(self, namespace: str, backend: ServiceBackend) -> tuple[WorkloadKey, ...]:
+        """Returns the keys of the existing workloads that the backend names or selects by labels."""
         if backend.workload:
             key = (namespace, backend.workload)
             return (key,) if key in self._state.workloads else ()
@@ -113,6 +114,7 @@ def labels_of(state: State, replica: Replica) -> Mapping[str, str]:
 
 
 def selects(selector: Mapping[str, str], labels: Mapping[str, str]) -> bool:
+    """Returns whether the labels contain all of the selector's pairs, which is true for an empty one."""
     return all(labels.get(label) == value for label, value in selector.items())
 
 
@@ -320,6 +322,7 @@ def _reachability(state: State, node_id: str) -> tuple[object, ...] | None:
 
 
 def _opens_ports(state: State, node_id: str) -> bool | None:
+    """Returns whether the node's labels let it open node ports, or None if the node is unknown."""
     node = state.nodes.get(node_id)
     return None if node is None else opens_node_ports(node.labels)
 

@@ -75,6 +75,7 @@ def members_of(state: State, node_id: str, referenced: ReferencedNames | None) -
 
 
 def runs_apps(state: State, node_id: str) -> bool:
+    """Returns whether the node has a replica that is listed as a member of an app."""
     return any(_listed(state, replica) for replica in state.replicas_on(node_id))
 
 
@@ -108,6 +109,7 @@ def _member(state: State, replica: Replica, referenced: ReferencedNames, *, is_n
 
 
 def _named_ports(spec: WorkloadSpec | None, replica: Replica) -> Iterator[ContainerPort]:
+    """Yields the port that the image exposes, if any, and the named ports of the running containers."""
     if exposed := image_port(spec, replica.status):
         yield ContainerPort(IMAGE_PORT, exposed)
     for container in running_containers(spec) if spec is not None else ():
@@ -174,6 +176,7 @@ def selected_by(state: State, policy: NetworkPolicy) -> Iterator[tuple[Replica, 
 
 
 def _why_not_enforced(state: State, replica: Replica) -> str:
+    """Returns why network policies are not fully enforced for the replica, or "" if they are."""
     spec = state.spec_of(replica)
     if replica.status.runtime in relayed.RUNTIMES:
         return "it uses the network of its node, so only connections through a service are filtered"
@@ -208,6 +211,7 @@ def _as_selected(state: State, replica: Replica) -> CatalogueReplica:
 
 
 def _has_own_network(spec: WorkloadSpec) -> bool:
+    """Returns whether the workload does not use the host's network and all its containers have images."""
     on_host = spec.security_context is not None and spec.security_context.host_network
     return not on_host and all(container.image for container in spec.containers)
 

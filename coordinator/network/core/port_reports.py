@@ -51,6 +51,7 @@ TABLE: Final = Table(kind="nodeports", record=NodePorts, field="node_ports", sin
 
 
 def report_node_ports(t: Transition, command: ReportNodePorts) -> ApplyResult:
+    """Stores the node's report of its ports; a first report also removes those of deleted nodes."""
     node = t.state.nodes.get(command.node_id)
     if node is None:
         raise NotFound(f"node {command.node_id} does not exist", reason="NodeNotFound")

@@ -96,6 +96,7 @@ def _excess(had: Sequence[str], subnet: str, held: Sequence[str]) -> str:
 
 
 def host_of_peer(peer: str) -> str:
+    """Returns the IP address in a gRPC peer string, or "" if the peer is neither IPv4 nor IPv6."""
     kind, _, rest = unquote(peer).partition(":")
     return rest.rpartition(":")[0].strip("[]") if kind in ("ipv4", "ipv6") else ""
 

@@ -94,6 +94,7 @@ def _is_filtered(state: State, replica: Replica) -> bool:
 
 
 def _has_own_network(state: State, replica: Replica) -> bool:
+    """Returns whether the replica has its own address, runs only images and is off the host's network."""
     spec, node = state.spec_of(replica), state.nodes.get(replica.node_id)
     if spec is None or node is None or (spec.security_context is not None and spec.security_context.host_network):
         return False

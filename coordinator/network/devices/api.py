@@ -30,6 +30,7 @@ TTL_MS_MAX: Final = 3650 * 24 * 3_600_000
 
 class AccessDevices(BaseHandlers):
     async def AddAccessDevice(self, request: pb.AddAccessDeviceRequest, context: object) -> pb.AddAccessDeviceResponse:
+        """Stores the device with the access that the caller may grant, and returns its tunnel's settings."""
         backend, plan = self._backend, self._backend.config.network
         refuse_violations(_violations(request))
         wanted = rights.granted(backend.state, current().caller, request, now_ms=backend.clock.now_ms())
@@ -51,6 +52,7 @@ class AccessDevices(BaseHandlers):
     async def ListAccessDevices(
         self, request: pb.ListAccessDevicesRequest, context: object
     ) -> pb.ListAccessDevicesResponse:
+        """Lists the devices that the caller manages, and the gateways if the caller may see them."""
         state, caller, now_ms = self._backend.state, current().caller, self._backend.clock.now_ms()
         response = pb.ListAccessDevicesResponse(knows_apps=True)
         for device in sorted(state.table(AccessDevice).values(), key=lambda entry: (entry.owner, entry.name)):
@@ -65,6 +67,7 @@ class AccessDevices(BaseHandlers):
     async def RevokeAccessDevice(
         self, request: pb.RevokeAccessDeviceRequest, context: object
     ) -> pb.RevokeAccessDeviceResponse:
+        """Revokes a device that the caller manages; any other is NotFound, unless the call is a retry."""
         caller = current().caller
         device = find(self._backend.state, owner=request.owner or caller.actor, name=required(request.name, "name"))
         if device is not None and rights.manages(caller, device):

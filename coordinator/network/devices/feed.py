@@ -102,6 +102,7 @@ class Link:
             self._recording = asyncio.create_task(self._record(), name="access-report")
 
     def close(self) -> None:
+        """Cancels the recording of the gateway's report, and removes this link from the feed."""
         if self._recording is not None:
             self._recording.cancel()
         self._feed.serving.discard(self)

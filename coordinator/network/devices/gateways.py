@@ -36,6 +36,7 @@ def statuses(state: State) -> list[AccessGateway]:
 
 
 def _status(state: State, node: Node) -> AccessGateway:
+    """Returns the gateway's last report, with a problem if it has none or the node is not ready."""
     known = state.table(AccessGateway).get(("", node.id))
     if known is None or known.enrolled_at_ms != node.enrolled_at_ms:
         known = AccessGateway(node.id, problem="its agent has not reported yet; if this lasts, upgrade the agent")

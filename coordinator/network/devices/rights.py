@@ -126,4 +126,5 @@ def manages(caller: Principal, device: AccessDevice) -> bool:
 
 
 def sees_gateways(caller: Principal) -> bool:
+    """Returns whether the caller has the devices' role in any namespace, or may view all namespaces."""
     return caller.may_anywhere(ROLE) or caller.may(Role.VIEWER, ALL_NAMESPACES)

@@ -66,6 +66,7 @@ def _id(*, owner: str, name: str) -> str:
 
 
 def _invariants(devices: Map[Key, AccessDevice], epoch: int) -> None:
+    """Asserts that no two devices share an address or a public key."""
     assert len({device.address for device in devices.values()}) == len(devices), "two devices have one address"
     assert len({device.public_key for device in devices.values()}) == len(devices), "two devices have one key"
 

@@ -16,6 +16,7 @@ from cloudless.resources.ingress.model import Ingress
 
 
 def build(state: State, network: str) -> pb.AccessTable:
+    """Returns the table of every device that still reaches something, with its namespaces and apps."""
     table = pb.AccessTable(network=network, hosts=_hosts(state))
     parts_of = functools.cache(functools.partial(_parts_of, state))
     for _, device in sorted(state.table(AccessDevice).items()):

@@ -98,6 +98,7 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
         return result, state
 
     async def _write(self, request: PutRequest, metadata: Metadata, spec: IngressSpec) -> tuple[ApplyResult, State]:
+        """Puts the ingress or dry-runs that, and adds advice on sharing to the error for a taken host."""
         own_names = site_api.has_own_names(self._backend, (metadata.namespace, metadata.name), spec)
         command = PutIngress(metadata, spec, expected_revision(request), own_names)
         try:
@@ -109,6 +110,7 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
             raise AlreadyExists(error.message, reason=error.reason, remedy=f"{error.remedy}. {_SHARING}") from None
 
     async def ApplyIngresses(self, request: ingress_pb2.ApplyIngressesRequest, context: object) -> Message:
+        """Puts a batch of one namespace's ingresses in one transaction, and returns how each changed."""
         namespace = namespace_or_default(request.namespace)
         if len(request.ingresses) > _BATCH_MAX:
             raise InvalidArgument(f"a call takes at most {_BATCH_MAX} ingresses", reason="TooManyIngresses")
@@ -144,6 +146,7 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
         caller = current().caller
 
         def render(ingress: Ingress) -> Message:
+            """Returns the ingress's message with its status, hiding Compose labels from non-operators."""
             message = to_proto(replace(ingress, status=statuses.of(ingress)), ingress_pb2.Ingress)
             if ingress.spec.proxy is not None and not caller.may(Role.OPERATOR, ingress.metadata.namespace):
                 compose_values.hide_labels(message.spec.proxy.services)

@@ -14,6 +14,7 @@ from cloudless.resources.ingress.model import Ingress, IngressProblem
 
 
 def bucket_problems(state: State, ingress: Ingress, nodes: Iterable[Node]) -> Iterator[IngressProblem]:
+    """Yields a problem for each missing or non-public bucket, and each node without a storage process."""
     namespace = ingress.metadata.namespace
     backends = dict.fromkeys(rule.bucket for rule in ingress.spec.rules if rule.bucket is not None)
     for to in backends:

@@ -104,6 +104,7 @@ class Feed:
         self._wake()
 
     def _wake(self) -> None:
+        """Wakes the session of every node that is labeled as an ingress node."""
         for link in self.labelled:
             link.peer.wake()
 
@@ -134,6 +135,7 @@ class Feed:
         return self._parts if self._built is not None and self._index >= index_min else None
 
     async def _build_in_pool(self, snapshot: Snapshot[State], build: Callable[[], _Result]) -> None:
+        """Builds and keeps the table in the work pool, or marks it stale on an error, and wakes the nodes."""
         began_ms = self._clock.monotonic_ms()
         try:
             self._keep(snapshot, *await work_pool.run(_SHARE, build), began_ms=began_ms)
@@ -232,6 +234,7 @@ class Link:
             self._recording = asyncio.create_task(self._record(), name="ingress-report")
 
     def close(self) -> None:
+        """Cancels the recording of the node's report, and removes this link from the feed."""
         if self._recording is not None:
             self._recording.cancel()
         self._feed.labelled.discard(self)

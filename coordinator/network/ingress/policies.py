@@ -22,6 +22,7 @@ def decide_hosts(
 
 
 def may_serve_any_host(state: State, metadata: Metadata) -> bool:
+    """Returns whether policies allow an ingress with this metadata and an empty spec its hosts."""
     return decide_hosts(state, metadata, IngressSpec()).allowed
 
 

@@ -71,6 +71,7 @@ def _flow(origin: str) -> str:
 
 class Sites(Logins):
     async def StartSiteLogin(self, request: pb.StartSiteLoginRequest, context: object) -> pb.StartSiteLoginResponse:
+        """Returns the URL of the provider's or the console's login page, with a sealed login ticket."""
         backend, origin = self._backend, request.origin
         require_ingress_node(backend.state)
         ingress = audiences.ingress_of(backend.state, request.ingress, origin=origin)
@@ -99,6 +100,7 @@ class Sites(Logins):
         )
 
     async def FinishSiteLogin(self, request: pb.FinishSiteLoginRequest, context: object) -> pb.FinishSiteLoginResponse:
+        """Redeems the console's or the provider's code, and returns a new session with the target URL."""
         backend, origin = self._backend, request.origin
         require_ingress_node(backend.state)
         with self._limit.call(_rate_limit_key(request.client)):
@@ -119,6 +121,7 @@ class Sites(Logins):
     async def CheckSiteSession(
         self, request: pb.CheckSiteSessionRequest, context: object
     ) -> pb.CheckSiteSessionResponse:
+        """Returns the session's user and whether the ingress admits them, or nothing for a bad session."""
         if (token := self._session(request.session, origin=request.origin)) is None:
             return pb.CheckSiteSessionResponse()
         ingress = audiences.ingress_of(self._backend.state, request.ingress, origin=request.origin)
@@ -132,6 +135,7 @@ class Sites(Logins):
         )
 
     async def EndSiteSession(self, request: pb.EndSiteSessionRequest, context: object) -> pb.EndSiteSessionResponse:
+        """Revokes the session's token, and does nothing if the session is invalid."""
         if (token := self._session(request.session, origin=request.origin)) is not None:
             note_for_audit(actor=token.owner, resource=f"apitoken/{token.id}")
             await self._backend.write(RevokeApiToken(token.id))

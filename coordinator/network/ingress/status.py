@@ -72,6 +72,7 @@ class Statuses:
         self._search = cache(lambda place, serves: Search(place, place.sharing(serves)))
 
     def of(self, ingress: Ingress) -> IngressStatus:
+        """Returns the ingress's status, which includes the effective spec if it has proxy settings."""
         if ingress.spec.proxy is None:
             return self._of(ingress, None)
         spec, closed, config = effective_of(self.state, ingress)
@@ -159,6 +160,7 @@ class Statuses:
 
 
 def _node_problem(node: Node, report: IngressNodeReport | None, ingress: Ingress) -> IngressProblem | None:
+    """Returns the first reason why the node does not serve the current ingress, or None."""
     if not is_present(node):
         message = f"ingress node {node.id} is {node.state}"
         return IngressProblem("NodeNotReady", message, f"cloudlessctl describe node {node.id}")

@@ -135,6 +135,7 @@ def _routes(
 
 
 def build(state: State, envelope: Envelope, users: Users, *, now_ms: int) -> RouteTable:
+    """Returns the table of all routes, certificates, challenges and users, with its next rebuild time."""
     rules = sum(len(stored.spec.rules) + 1 + len(stored.spec.allow_from) for stored in state.table(Ingress).values())
     allowance.spend(_ENTRY_UNITS * (rules + len(state.table(HostCertificate))))
     table = pb.IngressTable(enabled=True)

@@ -32,6 +32,7 @@ class NetworkPolicies(KindHandlers[NetworkPolicy, NetworkPolicySpec]):
     delete_command = DeleteNetworkPolicy
 
     async def put(self, request: PutRequest, context: Any) -> Message:
+        """Refuses a policy whose spec is too large, and otherwise stores it."""
         if (size_bytes := request.spec.ByteSize()) > POLICY_BYTES_MAX:
             remedy = f"use at most {POLICY_BYTES_MAX}, or split it"
             refuse_violations([Violation("spec", f"the policy has {size_bytes} bytes", remedy)])

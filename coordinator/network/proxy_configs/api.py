@@ -33,7 +33,10 @@ class ProxyConfigs(KindHandlers[ProxyConfig, ProxyConfigSpec]):
         return DeleteProxyConfig(*key, remains_of(self._backend.state, key))
 
     def renderer(self, state: State) -> Callable[[ProxyConfig], Message]:
+        """Returns a function that converts a proxy config, hiding Compose labels where they are hidden."""
+
         def render(record: ProxyConfig) -> Message:
+            """Converts the proxy config to its message, and masks its middlewares' labels if they are hidden."""
             message = to_proto(record, proxyconfig_pb2.ProxyConfig)
             if compose_values.are_hidden(record.metadata):
                 compose_values.hide_labels(middleware.defined_by for middleware in message.spec.middlewares)

@@ -60,6 +60,7 @@ class Discovery(KindHandlers[Service, ServiceSpec]):
     derived = staticmethod(_touched)
 
     def parse(self, request: PutRequest) -> tuple[Metadata, ServiceSpec]:
+        """Validates the request's service, and returns its metadata and spec with defaults applied."""
         metadata = defaults.metadata_of(from_proto(request.metadata, Metadata))
         spec = from_proto(request.spec, ServiceSpec)
         violations = list(validate_service(metadata, spec))
@@ -71,6 +72,7 @@ class Discovery(KindHandlers[Service, ServiceSpec]):
         return metadata, with_defaults(spec)
 
     async def write(self, request: PutRequest, metadata: Metadata, spec: ServiceSpec) -> tuple[ApplyResult, State]:
+        """Checks the service's node ports and addresses, and then stores it or dry-runs that."""
         _check_node_ports(self._backend.state, metadata, spec)
         network, before = (
             self._backend.config.network,
@@ -96,6 +98,7 @@ class Discovery(KindHandlers[Service, ServiceSpec]):
 
 
 def _render(state: State, selection: Selection, service: Service) -> service_pb2.Service:
+    """Returns the service's message with its endpoints, obstacles, entrances and publishing nodes."""
     message = to_proto(service, service_pb2.Service)
     for endpoint in endpoints_of(state, service, selection):
         fill(endpoint, message.endpoints.add())

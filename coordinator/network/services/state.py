@@ -43,6 +43,7 @@ class DeleteService(Command):
 
 
 def _invariants(services: Map[Key, Service], epoch: int) -> None:
+    """Asserts that virtual IPs are unique, and that exactly the services that need one have one."""
     given = [service.virtual_ip for service in services.values() if service.virtual_ip]
     assert len(given) == len(set(given)), "two services have one virtual IP"
     for key, service in services.items():

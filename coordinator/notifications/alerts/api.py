@@ -32,6 +32,7 @@ _TEXT_MAX: Final = {"name": 253, "reason": 63, "comment": 200}
 
 class Alerts(BaseHandlers):
     async def GetAlertStatus(self, request: pb.GetAlertStatusRequest, context: object) -> pb.GetAlertStatusResponse:
+        """Returns the alerts, each channel's delivery state, and the silences that are still active."""
         state = self._backend.state
         deliveries = sorted(state.table(ChannelDelivery).values(), key=lambda delivery: delivery.channel)
         return pb.GetAlertStatusResponse(

@@ -64,6 +64,7 @@ class AlertLoop(LeaderLoop):
         log.warning("alerts.step_failed", reason=error.reason, cause=error.message)
 
     def on_bug(self, error: Exception) -> float:
+        """Logs the unexpected error, and returns the longest period as the seconds to wait."""
         log.error("alerts.step_failed", exc_info=error)
         return _PERIOD_S_MAX
 
@@ -71,6 +72,7 @@ class AlertLoop(LeaderLoop):
         await self._leaderless.step(_channels(self._store.snapshot.state))
 
     async def lead(self, term: int) -> float | None:
+        """Updates the stored alerts, sends each channel what is due, and returns the seconds to wait."""
         if not (channels := _channels(self._store.snapshot.state)):
             self._tracker = Tracker(self._delay_ms)
             for command in routing.updates(self._store.snapshot.state, {}, ()):

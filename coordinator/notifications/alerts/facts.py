@@ -34,6 +34,7 @@ class Observer(FactReader):
         return await asyncio.create_task(self._look())  # the caller's identity ends with the task
 
     async def _look(self) -> Observation:
+        """Reads all sources and returns the problems found; only a failure to read the nodes raises."""
         enter(Call("alerts", None, False, False, {}, principal=_VIEWER))
         coordinators = await self.statuses(None)
         found: dict[str, Any] = {}

@@ -40,6 +40,7 @@ TABLES: Final = (ALERTS, DELIVERIES, SILENCES)
 
 
 def update_alerts(t: Transition, command: UpdateAlerts) -> ApplyResult:
+    """Stores and removes the given alerts, and removes the given channels' delivery records."""
     for alert in command.put:
         t.put(ALERTS, alert)
     for alert_id in command.remove:
@@ -64,6 +65,7 @@ def record_delivery(t: Transition, command: RecordDelivery) -> ApplyResult:
 
 
 def put_silence(t: Transition, command: PutSilence) -> ApplyResult:
+    """Deletes the expired silences, and stores the new one if the limit allows."""
     for key in sorted(key for key, silence in t.state.table(Silence).items() if silence.ends_at_ms <= t.now_ms):
         t.remove(SILENCES, key)
     if len(t.state.table(Silence)) >= SILENCES_MAX:

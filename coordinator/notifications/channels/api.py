@@ -44,6 +44,7 @@ class Channels:
     async def PutNotificationChannel(
         self, request: pb.PutNotificationChannelRequest, context: object
     ) -> pb.PutNotificationChannelResponse:
+        """Creates or updates a channel with its sealed URL, and returns a webhook's signing secret."""
         check_parts(request, _PARTS_MAX)
         name, url, spec = request.name, request.url.strip(), from_proto(request.spec, NotificationChannelSpec)
         refuse_violations(validate_channel(name, spec))
@@ -109,6 +110,7 @@ class Channels:
     async def TestNotificationChannel(
         self, request: pb.TestNotificationChannelRequest, context: object
     ) -> pb.TestNotificationChannelResponse:
+        """Sends a test message to the channel, or pings it if it is a heartbeat, and raises on failure."""
         if (channel := find_channel(self._backend.state, _checked(request.name))) is None:
             raise no_channel(request.name)
         message = Message(

@@ -30,6 +30,7 @@ def cause_of_status(status: int) -> str:
 
 
 def cause_of_error(error: BaseException | None) -> str:
+    """Describes the first recognized error in the chain of causes, without quoting its text."""
     while error is not None:
         if cause := _cause(error):
             return cause
@@ -39,6 +40,7 @@ def cause_of_error(error: BaseException | None) -> str:
 
 
 def _cause(error: BaseException) -> str:
+    """Describes one mail, TLS or connection error in fixed words, or returns "" for any other."""
     match error:
         case smtplib.SMTPAuthenticationError():
             return f"the mail server refused the login with status {error.smtp_code}"

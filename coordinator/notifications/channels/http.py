@@ -18,6 +18,7 @@ from cloudless.coordinator.notifications.core.channel import Message
 
 
 async def post(target: Target, message: Message, *, now_ms: int) -> None:
+    """Posts the message as JSON with a Standard Webhooks signature."""
     payload = {
         "type": message.type,
         "timestamp": datetime.fromtimestamp(now_ms // 1000, UTC).isoformat(),
@@ -41,6 +42,7 @@ async def post(target: Target, message: Message, *, now_ms: int) -> None:
 
 
 async def ping(target: Target) -> None:
+    """Sends a GET request to the heartbeat monitor's URL."""
     await _request("GET", target.url, {}, None)
 
 

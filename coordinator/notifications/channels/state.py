@@ -50,6 +50,7 @@ def no_channel(name: str) -> NotFound:
 
 
 def put_channel(t: Transition, command: PutNotificationChannel) -> ApplyResult:
+    """Creates or updates a channel and its sealed target, unless it has changed since it was read."""
     channel, name = command.channel, command.channel.name
     before = find_channel(t.state, name)
     if command.based_on != (before.revision if before else 0) or channel.metadata.namespace:
@@ -69,6 +70,7 @@ def put_channel(t: Transition, command: PutNotificationChannel) -> ApplyResult:
 
 
 def delete_channel(t: Transition, command: DeleteNotificationChannel) -> ApplyResult:
+    """Deletes the channel and its sealed target, and emits an event."""
     if find_channel(t.state, command.name) is None:
         raise no_channel(command.name)
     t.remove(TABLE, ("", command.name))
@@ -78,6 +80,7 @@ def delete_channel(t: Transition, command: DeleteNotificationChannel) -> ApplyRe
 
 
 def report_heartbeat(t: Transition, command: ReportChannelHeartbeat) -> ApplyResult:
+    """Stores a heartbeat channel's latest failure, or its recovery, if that is a change."""
     channel = find_channel(t.state, command.name)
     if channel is None or not channel.spec.heartbeat_interval_ms or channel.heartbeat_failure == command.failure:
         return t.accepted("unchanged")

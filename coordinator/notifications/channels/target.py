@@ -34,6 +34,7 @@ def new_signing_secret() -> str:
 
 
 def seal(state: State, envelope: Envelope, name: str, target: Target) -> SealedKey:
+    """Encrypts the target under the current master key, as the channel's sealed key."""
     plain = json.dumps(asdict(target)).encode()
     return envelope.seal_key(plain, name=key_name(name), namespace="", master_key=master_key_of(state))
 

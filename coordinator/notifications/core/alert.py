@@ -58,6 +58,7 @@ class Silence:
     ends_at_ms: int = 0
 
     def covers(self, alert: Alert) -> bool:
+        """Returns whether the silence matches the alert or its app, regardless of when it ends."""
         subjects = [(alert.kind, alert.name), *([("app", alert.app)] if alert.app else [])]
         return (
             self.namespace in ("", alert.namespace)
@@ -103,6 +104,7 @@ def alerts_of(state: State) -> dict[str, Alert]:
 
 
 def delivery_of(state: State, channel: str) -> ChannelDelivery:
+    """Returns the channel's delivery record, or an empty one if it has none."""
     return state.table(ChannelDelivery).get(("", channel)) or ChannelDelivery(channel)
 
 

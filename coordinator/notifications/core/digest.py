@@ -63,6 +63,7 @@ def message_of(
 
 
 def _subject(alert: Alert) -> str:
+    """Names the alert's resource as `kind namespace/name`, or as all nodes."""
     if alert.kind == "nodes":
         return "all nodes" if alert.reason == "NoneReady" else alert.kind
     return " ".join(filter(None, (alert.kind, "/".join(filter(None, (alert.namespace, alert.name))))))
@@ -73,6 +74,7 @@ def _heading(alert: Alert) -> str:
 
 
 def _paragraph(notice: Notice, now_ms: int) -> str:
+    """Returns a notice's text: its cause, age and next step or its resolution, and what else it affects."""
     lead, *effects = notice.alerts
     # Part of a cause is a user's text, which must not pass for a line of the message.
     cause, step = " ".join(lead.cause.split()), " ".join(lead.next_step.split())
@@ -89,6 +91,7 @@ def _paragraph(notice: Notice, now_ms: int) -> str:
 
 
 def _console_path(alert: Alert) -> str:
+    """Returns the path of the console page for the alert's app or resource, or for all problems."""
     kind, name = ("app", alert.app) if alert.app else (alert.kind, alert.name)
     return _PAGES.get(kind, _ALL_PROBLEMS).format(namespace=quote(alert.namespace), name=quote(name, safe=""))
 

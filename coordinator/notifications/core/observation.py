@@ -63,6 +63,7 @@ def observe(state: State, facts: Facts, problems: Sequence[Problem], *, complete
 
 
 def alert_of(state: State, problem: Problem) -> Alert:
+    """Converts a problem to an alert with its app; a workload's ways of being down share one id."""
     kind, key = problem.kind, (problem.namespace, problem.name)
     record: Any = state.workloads.get(key) if kind == "workload" else None
     if kind in _IN_APPS:
@@ -84,6 +85,7 @@ def alert_of(state: State, problem: Problem) -> Alert:
 
 
 def can_follow_absence(alert: Alert) -> bool:
+    """Returns whether an absent node can explain alerts of this kind and reason."""
     return (alert.kind, alert.reason) in _EXPLANATIONS
 
 

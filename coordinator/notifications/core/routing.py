@@ -59,6 +59,7 @@ def is_routed(channel: NotificationChannel, alert: Alert) -> bool:
 
 
 def is_silenced(alert: Alert, alerts: Mapping[str, Alert], silences: Sequence[Silence]) -> bool:
+    """Returns whether a silence covers the alert, or the outage that explains it."""
     subjects = (alert, alerts.get(alert.outage, alert))
     return any(silence.covers(subject) for silence in silences for subject in subjects)
 

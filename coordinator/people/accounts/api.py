@@ -41,12 +41,14 @@ INVITATION_TTL_MS_MAX: Final = 30 * _DAY_MS
 
 class People(second_factors.SecondFactors):
     async def ListPeople(self, request: pb.ListPeopleRequest, context: object) -> pb.ListPeopleResponse:
+        """Returns all known users, the console's URL, and whether a second factor is required."""
         directory = self._directory()
         people = map(directory.person, directory.actors())
         url, is_enforced = console_url(self._backend), is_required(self._backend.state)
         return pb.ListPeopleResponse(people=people, console_url=url, second_factor_required=is_enforced)
 
     async def GetProfile(self, request: pb.GetProfileRequest, context: object) -> pb.GetProfileResponse:
+        """Returns the caller's own profile and login command; a script's token gets an empty response."""
         caller = current().caller
         if not (caller.in_person or caller.actor.startswith(PROVIDED)):
             return pb.GetProfileResponse()  # a script's token sees nothing of its creator
@@ -54,6 +56,7 @@ class People(second_factors.SecondFactors):
         return pb.GetProfileResponse(person=self._directory().person(caller.actor), login_command=command)
 
     async def InvitePerson(self, request: pb.InvitePersonRequest, context: object) -> pb.InvitePersonResponse:
+        """Creates or resets a user with an invitation, and returns its link and text."""
         backend = self._backend
         user = User(request.name, tuple(from_proto(binding, RoleBinding) for binding in request.bindings))
         refuse_violations(_violations(user, request.ttl_ms))
@@ -75,6 +78,7 @@ class People(second_factors.SecondFactors):
         )
 
     async def SetPassword(self, request: pb.SetPasswordRequest, context: Any) -> pb.SetPasswordResponse:
+        """Sets the caller's own password, after confirming the current password and second factor."""
         backend, caller = self._backend, current().caller
         note_for_audit(resource=caller.actor)
         check_password(request.password)  # before a code is used up
@@ -89,6 +93,7 @@ class People(second_factors.SecondFactors):
         return await remove(self._backend, required(request.name, "name"), dry_run=request.dry_run)
 
     async def ReadmitPerson(self, request: pb.ReadmitPersonRequest, context: object) -> pb.ReadmitPersonResponse:
+        """Reopens the account of a removed identity-provider user; the fabric's own users are refused."""
         await self._backend.store.read_barrier()
         actor = removal.actor_named(self._directory(), required(request.name, "name"))
         if actor.startswith(OWN):
@@ -104,6 +109,7 @@ class People(second_factors.SecondFactors):
     async def AuthorizeSiteLogin(
         self, request: pb.AuthorizeSiteLoginRequest, context: object
     ) -> pb.AuthorizeSiteLoginResponse:
+        """Authorizes the caller's login to a site, and returns the URL to redirect to."""
         url = site_codes.authorize(self._backend, request.site_request, current().caller)
         return pb.AuthorizeSiteLoginResponse(redirect_url=url)
 
@@ -131,6 +137,7 @@ class Revocations(BaseHandlers):
     async def RevokeUser(
         self, request: control_pb2.RevokeUserRequest, context: object
     ) -> control_pb2.RevokeUserResponse:
+        """Removes the named user, whether the fabric's own or the identity provider's."""
         if not required(request.name, "name").startswith(PROVIDED):
             refuse_violations(validate_name(request.name, "name"))
         await remove(self._backend, request.name if "/" in request.name else OWN + request.name)
@@ -155,6 +162,7 @@ def _sites_without_route(state: State, person: pb.Person) -> Iterator[pb.PersonS
 
 
 def _violations(user: User, ttl_ms: int) -> Iterator[Violation]:
+    """Yields the violations of the user, and one if a given invitation lifetime is out of range."""
     yield from user_violations(user, ttl_ms=0)
     if ttl_ms and not 1000 <= ttl_ms <= INVITATION_TTL_MS_MAX:
         yield Violation("ttl", "the lifetime of an invitation is out of range", "use 1s to 30 days")

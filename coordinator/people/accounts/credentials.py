@@ -111,6 +111,7 @@ def _all(state: State, now_ms: int) -> Iterator[Credential]:
 
 
 def password_id(account: Account) -> str:
+    """Returns the credential id that is derived from the account's password hash."""
     return lineage.derived_id(account.password_hash)
 
 

@@ -25,6 +25,7 @@ IDS_MAX: Final = 200
 
 class Credentials(BaseHandlers):
     async def ListCredentials(self, request: pb.ListCredentialsRequest, context: object) -> pb.ListCredentialsResponse:
+        """Returns the credentials of one user or of all users, if the caller may manage them."""
         actor = "" if request.all_users else self._actor(request.name)
         _check_may_manage(current().caller, actor)
         every = credentials.inventory(self._with_sightings(), self._backend.clock.now_ms())
@@ -34,6 +35,7 @@ class Credentials(BaseHandlers):
     async def RevokeCredential(
         self, request: pb.RevokeCredentialRequest, context: object
     ) -> pb.RevokeCredentialResponse:
+        """Revokes the named credentials or a user's others, and returns those ended and what remains."""
         backend, caller = self._backend, current().caller
         if not (request.ids or request.others) or (request.name and not request.others):
             raise InvalidArgument("name the credentials, or ask for all others of a user", reason="FieldRequired")
@@ -83,6 +85,7 @@ class Credentials(BaseHandlers):
         return self._backend.dry_run(RecordCertificates(last_use.seen(self._backend)))[1]
 
     def _to_proto(self, credential: Credential) -> pb.Credential:
+        """Converts the credential, adding its last use and whether the current caller is using it."""
         return pb.Credential(
             id=credential.id,
             kind=credential.kind,

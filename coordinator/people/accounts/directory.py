@@ -32,6 +32,7 @@ class Directory:
     def __init__(
         self, state: State, config: OidcConfig, *, now_ms: int, presented: Sequence[MemberCertificate] = ()
     ) -> None:
+        """Indexes the usable tokens, devices and certificates by owner, and lists the sites with logins."""
         self._state, self._config, self._now_ms = state, config, now_ms
         self._tokens: defaultdict[str, list[ApiToken]] = defaultdict(list)
         self._devices: defaultdict[str, list[AccessDevice]] = defaultdict(list)
@@ -60,6 +61,7 @@ class Directory:
         return [*(OWN + name for name in sorted(state.users)), *sorted(provided)]
 
     def person(self, actor: str) -> pb.Person:
+        """Returns the actor's roles, status, tokens without their hashes, sessions, devices and sites."""
         person = pb.Person(name=actor.removeprefix(OWN), actor=actor)
         tokens = self._tokens.get(folded(actor), [])
         for token in tokens:

@@ -59,6 +59,7 @@ class OwnLogins:
         self._passwords = Passwords(backend.clock)
 
     async def InspectLogin(self, request: pb.InspectLoginRequest, context: Any) -> pb.InspectLoginResponse:
+        """Returns the site of a login request, or an invitation's user and issuer, without using it up."""
         with self._limit.call(source_of(context.peer())):
             if request.site_request:
                 asked = site_codes.request_of(self._backend, request.site_request)
@@ -67,6 +68,7 @@ class OwnLogins:
             return pb.InspectLoginResponse(name=token.owner.removeprefix(OWN), invited_by=token.issuer)
 
     async def AcceptInvitation(self, request: pb.AcceptInvitationRequest, context: Any) -> pb.AcceptInvitationResponse:
+        """Sets the invited user's password, checks the second factor, and returns a new session."""
         with self._limit.call(source_of(context.peer())):
             token = self._invitation(request.invitation)
             note_for_audit(actor=token.owner, resource=token.owner)
@@ -79,6 +81,7 @@ class OwnLogins:
     async def LogInWithPassword(
         self, request: pb.LogInWithPasswordRequest, context: Any
     ) -> pb.LogInWithPasswordResponse:
+        """Checks the password and second factor under the rate limit, and returns a new session."""
         name = request.name.strip().lower().removeprefix(OWN)
         actor = OWN + (name if is_dns_label(name) else "")
         stored = accounts.password_hash(self._backend.state, actor)

@@ -25,6 +25,7 @@ REVOKED_PER_USER_MAX: Final = 2_000
 
 
 def revoke_credentials(t: Transition, command: RevokeCredentials) -> ApplyResult:
+    """Ends the selected credentials, records the revocation, and emits an event for each owner."""
     before = t.state
     certificates.record(t, RecordCertificates(command.certificates))
     ended = c.selected(c.inventory(t.state, t.now_ms), command)

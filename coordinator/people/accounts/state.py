@@ -67,6 +67,7 @@ class ReopenAccount(Command):
 
 
 def invite_user(t: Transition, command: InviteUser) -> ApplyResult:
+    """Creates the user if needed, and replaces any earlier invitation; refuses a name that is taken."""
     name = command.user.name
     actor, before = OWN + name, t.state.users.get(name)
     if not is_dns_label(name) or any(

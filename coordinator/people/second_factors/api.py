@@ -29,6 +29,7 @@ class SecondFactors(BaseHandlers):
     async def EnableSecondFactor(
         self, request: pb.EnableSecondFactorRequest, context: Any
     ) -> pb.EnableSecondFactorResponse:
+        """Stores a new TOTP key for the confirmed caller, and returns new recovery codes."""
         caller = current().caller
         command, recovery_codes = codes.with_new_key(
             self._backend, caller.actor, key=request.new_key, code=request.new_key_code
@@ -40,6 +41,7 @@ class SecondFactors(BaseHandlers):
     async def ReplaceRecoveryCodes(
         self, request: pb.ReplaceRecoveryCodesRequest, context: Any
     ) -> pb.ReplaceRecoveryCodesResponse:
+        """Replaces the confirmed caller's recovery codes and returns them; raises without a factor."""
         actor = current().caller.actor
         if not (proved := await self._confirm_caller(context, password=request.password, code=request.code)):
             raise factors.has_none(actor)
@@ -51,6 +53,7 @@ class SecondFactors(BaseHandlers):
     async def DisableSecondFactor(
         self, request: pb.DisableSecondFactorRequest, context: Any
     ) -> pb.DisableSecondFactorResponse:
+        """Deletes the confirmed caller's second factor, unless the fabric requires one."""
         backend, caller = self._backend, current().caller
         if not backend.remembers():
             if factors.is_required(backend.state):
@@ -62,6 +65,7 @@ class SecondFactors(BaseHandlers):
     async def ResetSecondFactor(
         self, request: pb.ResetSecondFactorRequest, context: object
     ) -> pb.ResetSecondFactorResponse:
+        """Deletes the named user's second factor; a session may not reset its own."""
         backend, caller, name = self._backend, current().caller, required(request.name, "name").removeprefix(OWN)
         await backend.store.read_barrier()
         if name not in backend.state.users:
@@ -76,6 +80,7 @@ class SecondFactors(BaseHandlers):
     async def RequireSecondFactor(
         self, request: pb.RequireSecondFactorRequest, context: object
     ) -> pb.RequireSecondFactorResponse:
+        """Sets the fabric-wide requirement, and reports the users without a factor and sessions ended."""
         backend, caller, response = self._backend, current().caller, pb.RequireSecondFactorResponse()
         await backend.store.read_barrier()
         state, now_ms = backend.state, backend.clock.now_ms()

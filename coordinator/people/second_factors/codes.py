@@ -76,5 +76,6 @@ def new_recovery_codes(actor: str) -> tuple[list[str], tuple[str, ...]]:
 
 
 def _recovery_sha256(actor: str, code: str) -> str:
+    """Returns the hex SHA-256 of the actor and the code's lowercased letters and digits."""
     letters = "".join(filter(str.isalnum, code.lower()))
     return hashlib.sha256(f"recovery.{actor} {letters}".encode()).hexdigest()

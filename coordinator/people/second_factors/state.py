@@ -105,6 +105,7 @@ def id_of(state: State, actor: str) -> str:
 
 
 def is_required(state: State) -> bool:
+    """Returns whether the fabric requires a second factor of its users."""
     return bool(state.table(SecondFactorRequirement))
 
 
@@ -113,6 +114,7 @@ def key_name(actor: str) -> str:
 
 
 def sessions_without_factor(state: State) -> list[ApiToken]:
+    """Returns the login and site sessions, expired ones too, whose owners have no second factor."""
     return [session for session in _sessions(state) if find(state, session.owner) is None]
 
 
@@ -216,11 +218,13 @@ def cannot_disable() -> FailedPrecondition:
 
 
 def _sessions(state: State) -> list[ApiToken]:
+    """Returns all stored login and site sessions, expired ones too, sorted by id."""
     sessions = [token for token in state.table(ApiToken).values() if token.purpose in (SESSION, SITE)]
     return sorted(sessions, key=lambda session: session.id)
 
 
 def _end_sessions_of(t: Transition, actor: str, *, kept_id: str) -> None:
+    """Deletes the actor's login and site sessions, except the one with `kept_id`."""
     for session in _sessions(t.state):
         if session.owner == actor and session.id != kept_id:
             t.remove(tokens.TABLE, tokens.TABLE.key(session))

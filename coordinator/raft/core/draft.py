@@ -146,6 +146,7 @@ class Step(MutableState):
         self._persist()
 
     def append_proposals(self, count: int) -> None:
+        """Extends the log by `count` entries of the current term, and requests their persistence."""
         self._first = self.log.last_index + 1
         self._count = count
         self.log = self.log.appended(self._first, self.term, count)

@@ -54,6 +54,7 @@ def add_learner(step: Step, event: AddLearner) -> None:
 
 
 def promote(step: Step, event: Promote) -> None:
+    """Makes a caught-up, responsive learner a voter, or refuses the request with the reason."""
     if _not_leading(step, event.id):
         return
     configuration = step.configuration
@@ -159,6 +160,7 @@ def _heard(step: Step, member: str, after_round: int = 0) -> bool:
 
 
 def _caught_up(step: Step, member: str) -> bool:
+    """Returns whether the member is responsive, and has this term's entries up to a small lag."""
     progress = step.progress.get(member)
     return (
         progress is not None

@@ -49,6 +49,7 @@ def end_hand_over(step: Step, leader: str) -> None:
 
 
 def refuse_read(step: Step, read: PendingRead) -> None:
+    """Answers the read with index 0, which means refusal, locally or to the member that asked."""
     if read.origin:
         step.send(read.origin, ReadResponse(step.term, read.id, 0))
     else:

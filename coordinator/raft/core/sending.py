@@ -65,6 +65,7 @@ def replicate(step: Step, peer: str, progress: Progress) -> bool:
 
 
 def replicate_to_all(step: Step) -> None:
+    """Replicates to each peer that lacks entries and is not deferred."""
     for peer, progress in step.progress.items():
         if progress.next_index <= step.log.last_index and peer not in step.deferred:
             replicate(step, peer, progress)
@@ -138,5 +139,6 @@ def tell_commit(step: Step) -> None:
 
 
 def send_snapshot(step: Step, peer: str, progress: Progress, *, index: int, offset: int) -> None:
+    """Adds the effect that sends the snapshot from this offset, and marks the peer as transferring."""
     step.effects.append(SendSnapshot(peer, index, offset, step.round))
     step.put(peer, progress.transferring(index, offset, step.now_ms))

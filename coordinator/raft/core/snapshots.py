@@ -166,6 +166,7 @@ def replacing_log(step: Step) -> bool:
 
 
 def _answer_installed(step: Step, leader: str, index: int, total: int, round_: int) -> None:
+    """Queues a finished snapshot response and an append acknowledgement, for after the hard state's sync."""
     after = 0 if step.hard_durable else step.hard_by
     step.send(leader, SnapshotResponse(step.term, index, total, True, round_), after=after)
     match_index = min(step.verified_index, step.durable_index)

@@ -140,6 +140,7 @@ class FrameConnection(asyncio.Protocol):
             typed.abort()
 
     def data_received(self, data: bytes) -> None:
+        """Delivers the complete frames and buffers the rest; aborts on excess data before the handshake."""
         if self._finishing:
             return
         if self._received or self.on_frame is None:
@@ -153,6 +154,7 @@ class FrameConnection(asyncio.Protocol):
             self._received += data[used:]
 
     def connection_lost(self, exc: BaseException | None) -> None:
+        """Drops the buffers, fails a wait for the first frame, and calls the close callback with the cause."""
         self.closed = True
         cause = self._cause or exc
         self._clear()
@@ -174,6 +176,7 @@ class FrameConnection(asyncio.Protocol):
         self._flush()
 
     def _parse(self) -> None:
+        """Delivers the complete frames in the receive buffer, and removes them from it."""
         received = self._received
         if not received or self._finishing:
             return
@@ -206,11 +209,13 @@ class FrameConnection(asyncio.Protocol):
         return at
 
     def _flush_soon(self) -> None:
+        """Runs a scheduled flush now, if there is output or the connection is finishing."""
         self._flush_due = False
         if self._out or self._finishing:
             self._flush()
 
     def _flush(self) -> None:
+        """Writes queued output until the transport pauses, and closes a finishing connection once drained."""
         transport, out = self._transport, self._out
         if transport is None or self.closed:
             return
@@ -230,6 +235,7 @@ class FrameConnection(asyncio.Protocol):
             transport.close()
 
     def _clear(self) -> None:
+        """Discards the queued output."""
         self._out.clear()
         self._out_bytes = 0
 

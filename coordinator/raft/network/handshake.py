@@ -97,6 +97,7 @@ class Handshaker:
             raise Refused("NotACoordinator", f"{who} is not a coordinator of {self._trust_domain}")
 
     def hello(self, to: str, *, takes_answers: bool = False) -> bytes:
+        """Returns this member's serialized hello message for the member `to`."""
         hello = pb.MemberHello(
             protocol=PROTOCOL,
             protocol_oldest=PROTOCOL_OLDEST,
@@ -158,6 +159,7 @@ class Handshaker:
         return bytes(welcome.SerializeToString())
 
     def _check_membership(self, member: str, cluster_id: str) -> None:
+        """Raises Refused if the member was removed, or belongs to another known cluster."""
         if member in self.removed:
             raise Refused("Removed", f"{member} was removed from the cluster")
         ours = self._cluster_id()
@@ -246,6 +248,7 @@ def bind(listen: str) -> socket.socket:
 
 
 def _parsed(kind: type[Any], frame: bytes) -> Any:
+    """Parses the frame as this hello message type, or raises Refused."""
     try:
         return kind.FromString(frame)
     except DecodeError:

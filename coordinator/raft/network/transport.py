@@ -108,6 +108,7 @@ class TlsTransport:
         self.address = _joined(host, port)
 
     def start(self, on_message: Callable[[str, AnyMessage], None], on_lost: Callable[[str], None]) -> None:
+        """Stores the callbacks, starts accepting connections, and starts dialing the peers."""
         self._on_message, self._on_lost = on_message, on_lost
         self._socket.listen(128)
         self.spawn(self._accept(), "raft.accept")
@@ -141,6 +142,7 @@ class TlsTransport:
                 caller.connection.abort(Refused("Removed", detail))
 
     def send(self, to: str, message: AnyMessage) -> bool:
+        """Queues the message, or drops it and returns False if disconnected or the backlog is too large."""
         connection = self._connection_to(to)
         if connection is None:
             DROPPED.labels("disconnected").inc()
@@ -154,6 +156,7 @@ class TlsTransport:
         return True
 
     def flush(self) -> None:
+        """Flushes the queued output of every outbound connection."""
         for peer in self._peers.values():
             if peer.connection is not None:
                 peer.connection.flush()
@@ -163,6 +166,7 @@ class TlsTransport:
         return connection.backlog_bytes if connection is not None else 0
 
     def _connection_to(self, member: str) -> FrameConnection | None:
+        """Returns the member's inbound connection if it takes answers, else the outbound one, or None."""
         caller = self._callers.get(member)
         if caller is not None and caller.takes_answers:
             return caller.connection
@@ -189,10 +193,12 @@ class TlsTransport:
         self._socket.close()
 
     def report(self, refusal: Refusal) -> None:
+        """Passes the refusal to its callback, unless the transport is closing."""
         if not self.closing:
             self._on_refused(refusal)
 
     def lost(self, member: str) -> None:
+        """Tells the callback that the member's connection was lost, unless the transport is closing."""
         if not self.closing and self._on_lost is not None:
             self._on_lost(member)
 
@@ -204,6 +210,7 @@ class TlsTransport:
             self._on_message(member, message)
 
     def count_connections(self) -> None:
+        """Sets the metrics of inbound and outbound connections."""
         CONNECTIONS.labels("in").set(len(self._callers))
         CONNECTIONS.labels("out").set(sum(peer.connection is not None for peer in self._peers.values()))
 
@@ -211,6 +218,7 @@ class TlsTransport:
         return self._tasks.spawn(work, name=name)
 
     async def _accept(self) -> None:
+        """Accepts connections forever, and evicts the oldest handshake when too many are pending."""
         while True:
             try:
                 accepted, address = await accept(self._socket)
@@ -246,6 +254,7 @@ class TlsTransport:
             peer.wake()
 
     def leave(self, caller: _Inbound) -> None:
+        """Unregisters the inbound connection, if it is the member's current one."""
         if self._callers.get(caller.member) is caller:
             del self._callers[caller.member]
         self.count_connections()
@@ -295,6 +304,7 @@ class _Inbound:
         self._transport.report(Refusal(reason, detail, self._address, self._claimed, certificate))
 
     async def _secure(self, accepted: socket.socket) -> None:
+        """Tunes the accepted socket, and completes the server's TLS handshake on it."""
         timing = self._transport.timing
         try:
             tune(accepted, timing)
@@ -331,6 +341,7 @@ class _Inbound:
         self._expiry = close_at_expiry(self.connection, self._info, self._transport.clock, self._watch_expiry)
 
     def _closed(self, cause: BaseException | None) -> None:
+        """Unregisters a closed connection of a known member, and reports the member as lost."""
         if self._expiry is not None:
             self._expiry.cancel()
         if not self.member:
@@ -371,6 +382,7 @@ class _Outbound:
         self.drop(None)
 
     def drop(self, cause: BaseException | None) -> None:
+        """Aborts the current connection, if there is one, without stopping the redialing."""
         if self.connection is not None:
             self.connection.abort(cause)
 
@@ -461,6 +473,7 @@ class _Outbound:
         handshaker.check_welcome(self._member, await connection.first_frame())
 
     def _report(self, reason: str, detail: str) -> None:
+        """Logs the failure if it is new, and reports it to the transport as a refusal."""
         self._log_failure(reason, detail)
         certificate = str(self._info.spiffe_id) if self._info is not None else ""
         self._transport.report(Refusal(reason, detail, self.address, self._member, certificate, dialled=True))
@@ -476,6 +489,7 @@ class _Outbound:
             self._expiry = close_at_expiry(self.connection, self._info, self._transport.clock, self._watch_expiry)
 
     def _closed(self, cause: BaseException | None) -> None:
+        """Clears the established connection after it closes, triggers a redial, and reports the loss."""
         if self._expiry is not None:
             self._expiry.cancel()
         if self.connection is None or not self.connection.closed:

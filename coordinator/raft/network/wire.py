@@ -79,6 +79,7 @@ def decode_any(data: bytes | memoryview) -> AnyMessage:
 
 
 def _encode_append(message: m.AppendEntries) -> bytes:
+    """Encodes an AppendEntries message, reusing the bytes of an equal recent one."""
     global _recent
     for known, data in _recent:
         if known == message:
@@ -172,6 +173,7 @@ def _terms(inner: pb.RaftAppendEntries, count: int) -> list[int]:
 
 
 def _check_terms(terms: tuple[int, ...]) -> None:
+    """Raises ValueError if the terms ever decrease."""
     if any(after < before for before, after in pairwise(terms)):
         raise ValueError("entry terms must not decrease or exceed the sender's term")
 
@@ -225,6 +227,7 @@ def _decode_chunk(inner: pb.RaftSnapshotChunk) -> m.SnapshotChunk:
 
 
 def _check_chunk(offset: int, length: int, total: int) -> None:
+    """Raises ValueError if the chunk ends after the snapshot's total size."""
     if offset + length > total:
         raise ValueError(f"a chunk ends at offset {offset + length} of a snapshot of {total} bytes")
 

@@ -71,12 +71,14 @@ class Chain:
         self.index, self._pending, self._pending_bytes = self._store.snapshot.index, [], 0
 
     def segment_due(self, interval_ms: int) -> bool:
+        """Returns whether to write a segment: the first, a full one, or one after the interval or idle time."""
         waited_ms = self._clock.monotonic_ms() - self._segment_at_ms
         if self._context is None or self._pending_bytes >= _SEGMENT_BYTES:
             return True
         return waited_ms >= (interval_ms if self._pending else IDLE_SEGMENT_MS)
 
     def base_due(self) -> bool:
+        """Returns whether a base is needed: there is none, or it is too old or has too much log after it."""
         return (
             self.base is None
             or self._number - self.base.number >= SEGMENTS_MAX
@@ -85,6 +87,7 @@ class Chain:
         )
 
     async def write_segment(self, card: pb.RecoveryCard) -> None:
+        """Writes the pending entries as the next segment, or ends the chain if it has missed entries."""
         async with self._writing:
             began_ms, at_ms = self._clock.monotonic_ms(), await self._confirmed_ms()
             entries, size_bytes = self._pending[:], self._pending_bytes

@@ -39,6 +39,7 @@ class Holder:
 
 
 def may_hold(node: Node) -> bool:
+    """Returns whether the node's owner, link, drain state and agent allow it to hold a recovery copy."""
     owner = node.device.owner
     allowed = owner is not None and not owner.evicting and (owner.allow_metered or not node.device.metered)
     return allowed and not node.draining and node.device.has_feature(parts.FEATURE)
@@ -88,6 +89,7 @@ class Holders:
             self.chosen[node_id] = Holder(*self._start(node_id), wanted[node_id], seen_at_ms=now_ms)
 
     def _candidates(self, nodes: Mapping[str, Node], now_ms: int) -> Iterator[plan.Candidate]:
+        """Yields the nodes that may hold a copy and are connected, or are holders that were seen recently."""
         for node in filter(may_hold, nodes.values()):
             holder = self.chosen.get(node.id)
             if holder is not None and now_ms - holder.seen_at_ms < PATIENCE_MS:

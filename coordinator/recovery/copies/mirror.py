@@ -87,6 +87,7 @@ class Mirror:
         return sum((self._held or {}).values())
 
     async def run(self) -> None:
+        """Runs the jobs for segments, bases and deletions concurrently, until cancelled."""
         async with asyncio.TaskGroup() as group:
             for job in (self._log, self._base, self._pruning):
                 group.create_task(job.run())
@@ -96,6 +97,7 @@ class Mirror:
             job.woken.set()
 
     def list_again(self) -> None:
+        """Makes the mirror list the place's files again, and wakes its jobs."""
         self._list_at_ms = 0
         self.wake()
 
@@ -115,10 +117,12 @@ class Mirror:
         return await self._put(plan.missing_segments(self._chain.files, base, self._held or {})[:_FILES_AT_ONCE])
 
     async def _send_base(self) -> bool:
+        """Uploads the chain's base if the place is ready for it, and returns whether it did."""
         base = self._chain.base
         return base is not None and plan.ready_for_base(base, self._held or {}) and await self._put([base])
 
     async def _put(self, wanted: list[Part]) -> bool:
+        """Uploads the parts and records them as held, and returns whether there were any."""
         if files := [self._chain.files[part] for part in wanted]:
             await self._place.put(self._chain.directory, files)
             self._holds((self._held or {}) | {file.name: file.size_bytes for file in files})

@@ -92,6 +92,8 @@ class BucketPlace:
         return await upload.in_daemon_thread(lambda: self._bucket().sizes())
 
     async def put(self, directory: Path, files: Sequence[pb.RecoveryFile]) -> None:
+        """Uploads the files from the directory to the bucket, one after another."""
+
         def put_one(name: str) -> None:
             with (directory / name).open("rb") as file:
                 self._bucket().upload(name, iter(lambda: file.read(BLOCK_BYTES), b""))

@@ -32,6 +32,7 @@ def choose(candidates: Iterable[Candidate], *, count: int, own_machine: str) -> 
     machines, zones = {own_machine}, set[str]()
 
     def rank(node: Candidate) -> tuple[bool, bool, int, bool, bool, int, str]:
+        """Returns the node's sort key: healthy, on another machine, stable, holding, in another zone, oldest."""
         return (
             node.failed, node.machine in machines, node.instability, not node.holding, node.zone in zones,
             node.enrolled_at_ms, node.node_id,

@@ -55,6 +55,7 @@ class RecoveryShipper(LeaderLoop):
         self._tidied_for: RecoveryKeyRecord | None = None
 
     async def status(self) -> RecoveryStatus:
+        """Returns the recovery key's id and local file, with the copies and failures of the shipment."""
         backend, shipment = self._backend, self._shipment
         if (record := recovery_key_of(backend.state)) is None:
             return RecoveryStatus("" if versions.schema_of_all(backend.state) >= SCHEMA else None)
@@ -86,6 +87,7 @@ class RecoveryShipper(LeaderLoop):
             self._tidied_for = record
 
     def on_bug(self, error: Exception) -> None:
+        """Logs the unexpected error, and keeps a note of it for the status."""
         log.error("recovery_copy.failed", exc_info=error)
         self._bug = f"{self._backend.config.id}: an internal error; look for recovery_copy.failed in its log"
 
@@ -125,6 +127,7 @@ class _Shipment:
                 self._chain.ended = True
 
     def copies(self) -> tuple[BackupCopy, ...]:
+        """Returns a record for each holder and the bucket that has a usable copy."""
         places = [(NODE, name, holder.machine, holder.mirror) for name, holder in sorted(self._holders.chosen.items())]
         return tuple(
             BackupCopy(place, mirror.current_at_ms, mirror.current_at_ms, True, node_id, machine, mirror.size_bytes)

@@ -17,6 +17,7 @@ from cloudless.errors import InvalidArgument
 
 class RecoveryKeys(BaseHandlers):
     async def PutRecoveryKey(self, request: pb.PutRecoveryKeyRequest, context: object) -> pb.PutRecoveryKeyResponse:
+        """Validates the key's sealing part, and registers it in place of the key that it replaces."""
         key = from_proto(request.key, SealingKey)
         if not _usable(key):
             raise InvalidArgument(

@@ -42,6 +42,7 @@ def recovery_key_of(state: State) -> RecoveryKeyRecord | None:
 
 
 def set_recovery_key(t: Transition, command: SetRecoveryKey) -> ApplyResult:
+    """Stores the new recovery key and remembers the former id; `replaces` must name the current key."""
     present = recovery_key_of(t.state)
     if present is not None and present.key == command.key:
         return t.accepted("unchanged")

@@ -38,6 +38,7 @@ class Draft:
         self.upgrade = replace(self.upgrade, **fields)
 
     def emit(self, name: str, description: str, *, machine: str = "", severity: Severity = Severity.INFO) -> None:
+        """Adds an `upgrade.*` event to the draft, about the machine or else the release."""
         resource = machine or f"release/{self.release.id}"
         self._events.append(
             Event(type=f"upgrade.{name}", severity=severity, resource=resource, description=description)
@@ -61,6 +62,7 @@ class Draft:
             self.emit("stopped", what, machine=machine, severity=Severity.WARNING)
 
     def cancel(self, message: str) -> None:
+        """Ends the draft's upgrade as cancelled, and adds an event with the message."""
         self._end(UpgradePhase.CANCELLED, UpgradeSetback(reason="Cancelled", message=message))
         self.emit("cancelled", message)
 

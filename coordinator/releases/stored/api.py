@@ -32,12 +32,14 @@ class Releases:
         self._uploading = asyncio.Lock()
 
     async def ListReleases(self, request: pb.ListReleasesRequest, context: object) -> pb.ListReleasesResponse:
+        """Returns the stored releases, the current one's id, and those whose files are lost."""
         state = self._backend.state
         releases, current = (to_proto(release, pb.Release) for release in catalog.listed(state)), catalog.current(state)
         lost = await asyncio.to_thread(lost_releases, state, self._backend.config.id, self._backend.releases.missing)
         return pb.ListReleasesResponse(releases=releases, current=current.id if current else "", lost=lost)
 
     async def UploadRelease(self, stream: UploadStream, context: object) -> None:
+        """Verifies and stores an uploaded release, one upload at a time, and prunes surplus releases."""
         backend, start = self._backend, await start_message(stream, "UploadRelease")
         release = await asyncio.to_thread(admit, root=start.root, targets=start.targets)
         refuse_other(backend.state.table(Release).get(("", release.id)), release)
@@ -69,12 +71,14 @@ class Releases:
     async def DownloadRelease(
         self, request: pb.DownloadReleaseRequest, context: object
     ) -> AsyncIterator[pb.DownloadReleaseResponse]:
+        """Streams one file of a release from the requested offset."""
         async for data in self._read(request):
             yield pb.DownloadReleaseResponse(data=data)
 
     async def CopyRelease(
         self, request: pb.CopyReleaseRequest, context: object
     ) -> AsyncIterator[pb.CopyReleaseResponse]:
+        """Streams one file of a release from the requested offset, for a copy."""
         async for data in self._read(request):
             yield pb.CopyReleaseResponse(data=data)
 

@@ -47,6 +47,7 @@ class Replication:
         self._due_s = 0.0
 
     async def run(self) -> None:
+        """Reconciles the files whenever the releases change or a recheck is due, with backoff, forever."""
         backoff, now_s = Backoff(first_s=_POLL_S, max_s=30.0), asyncio.get_running_loop().time
         seen = None
         while True:

@@ -33,6 +33,7 @@ class Upgrades:
         self._backend, self._observer = backend, observer_of(backend)
 
     async def PlanUpgrade(self, request: pb.PlanUpgradeRequest, context: object) -> pb.PlanUpgradeResponse:
+        """Returns the status that an upgrade to the release would start with, and writes nothing."""
         state = self._backend.state
         if refusal := versions.refusal(AdvanceUpgrade(), state, needed=catalog.SCHEMA):
             raise refusal
@@ -56,6 +57,7 @@ class Upgrades:
         return pb.CancelUpgradeResponse(status=status)
 
     async def GetUpgrade(self, request: pb.GetUpgradeRequest, context: object) -> pb.GetUpgradeResponse:
+        """Returns the last upgrade's status, if any, with the fabric's architectures and trusted keys."""
         state, status = self._backend.state, None
         if (upgrade := upgrade_of(state)) is not None and request.omit_machines:
             status = pb.UpgradeStatus(upgrade=to_proto(upgrade, pb.Upgrade))

@@ -46,6 +46,7 @@ class UpgradeLoop(LeaderLoop):
         self._began_s, self._transfers = 0.0, 0
 
     def begin_term(self) -> None:
+        """Resets the delivery tasks and counts, and records when this term of leadership began."""
         self._tasks, self._deliveries, self._transfers = {}, {}, 0
         self._began_s = asyncio.get_running_loop().time()
 
@@ -53,6 +54,7 @@ class UpgradeLoop(LeaderLoop):
         log.info("upgrade.step_failed", reason=error.reason, cause=error.message)
 
     def on_bug(self, error: Exception) -> float:
+        """Logs the unexpected error, and returns the seconds to wait before the next step."""
         log.error("upgrade.step_failed", exc_info=error)
         return _QUIET_S
 

@@ -73,6 +73,7 @@ class OwnMachine:
         self._steps, self._failure = 0, ""
 
     async def run(self) -> None:
+        """Takes a step at each period forever, and logs each new failure."""
         while True:
             try:
                 await self._step()

@@ -18,6 +18,7 @@ TABLES: Final = (upgrade.TABLE, upgrade.REPORTS)
 
 
 def advance_upgrade(t: Transition, command: AdvanceUpgrade) -> ApplyResult:
+    """Stores the upgrade's next state and events, and may make its release current; refuses a stale one."""
     if (upgrade_of(t.state) or Upgrade()).revision != command.upgrade.revision:
         raise Conflict("the upgrade has changed meanwhile", reason=DECIDED_BEFORE, remedy="try again")
     release = catalog.find(t.state, command.upgrade.release)

@@ -65,6 +65,7 @@ def advertised(configured: tuple[str, ...], listening: str, *, own: str = "") ->
 
 
 def is_wildcard(listening: str) -> bool:
+    """Returns whether the host of `HOST:PORT` is an unspecified IP address, such as 0.0.0.0 or ::."""
     try:
         return ipaddress.ip_address(listening.rpartition(":")[0].strip("[]")).is_unspecified
     except ValueError:

@@ -113,6 +113,7 @@ class _Guard(asyncio.BufferedProtocol):
             self._transport.resume_reading()
 
     def close(self) -> None:
+        """Takes the connection off probation, and aborts it without flushing."""
         self._probation.forget(self)
         self._transport.abort()
 
@@ -126,6 +127,7 @@ class _Guard(asyncio.BufferedProtocol):
         self._inner.resume_writing()
 
     def connection_lost(self, exc: Exception | None) -> None:
+        """Cancels the timers, takes the connection off probation, and tells the wrapped protocol."""
         self._cancel_timers()
         self._probation.forget(self)
         self._inner.connection_lost(exc)

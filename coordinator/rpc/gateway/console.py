@@ -50,6 +50,7 @@ class _PipelineApi:
         age_ms: int = 0,
         on_finding: Callable[[Finding], None] = lambda _: None,
     ) -> Any:
+        """Calls the RPC through the pipeline in this process, reports its findings, and returns the response."""
         named = {REQUEST_ID_METADATA: request_id, REQUEST_AGE_METADATA: str(age_ms)} if request_id else {}
         context = self.context.another({**self._metadata, **named})
         response = await inner_calls.call(self._pipeline, _PATHS[method], request, context)
@@ -128,5 +129,6 @@ class CoordinatorHost:
 
 @lru_cache(maxsize=2)
 def _dns_names(chain_pem: bytes) -> frozenset[str]:
+    """Returns the lowercased DNS names in the first certificate's subject alternative names."""
     names = x509.load_pem_x509_certificate(chain_pem).extensions.get_extension_for_class(x509.SubjectAlternativeName)
     return frozenset(name.lower() for name in names.value.get_values_for_type(x509.DNSName))

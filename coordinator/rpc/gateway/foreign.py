@@ -91,6 +91,7 @@ def api_at(path: str) -> ForeignApi | None:
 
 @cache
 def load(name: str) -> ForeignApi:
+    """Imports the package of the named foreign API, and returns its `API` object."""
     api: ForeignApi = importlib.import_module(PACKAGES[name]).API
     return api
 
@@ -148,6 +149,7 @@ class Exchange:
 
 
 def _parse_object(body: bytes) -> dict[str, object]:
+    """Parses a strict JSON object, giving {} for a blank or null body; others raise InvalidArgument."""
     try:
         tree = bounded_json.loads(body) if body.strip() else None
         bounded_json.dumps(_STRICT, tree).encode()  # no message can hold NaN or a lone surrogate
@@ -165,6 +167,7 @@ class ForeignGateway:
         self._pipeline, self._authentication = pipeline, authentication
 
     async def serve(self, api: ForeignApi, request: web.BaseRequest, context: HttpContext) -> web.Response:
+        """Routes, admits and handles a request, and turns every error into the foreign API's refusal."""
         path = request.rel_url.raw_path
         context = _password_as_token(context) if api.basic_auth else context
         try:
@@ -236,6 +239,7 @@ def _in_namespace(request: Any, namespace: str) -> Any:
 
 
 def _response(reply: Reply) -> web.Response:
+    """Converts the reply to an HTTP response, encoding a body that is not bytes as JSON."""
     headers = {**REFUSAL_HEADERS.get(reply.status, {}), **reply.headers}
     if reply.body is None:
         return web.Response(status=reply.status, headers=headers)

@@ -101,6 +101,7 @@ class Gateway:
         await self._protocol.shutdown(grace_s)
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        """Passes a request to the console or a foreign API, or runs it as an RPC through the pipeline."""
         if self._console is not None and self._console.claims(request) and api_at(request.rel_url.raw_path) is None:
             return await self._console.handle(request)
         answer = _Response(request)
@@ -172,6 +173,7 @@ class _Response:
             raise asyncio.CancelledError
 
     async def write(self, message: Any) -> None:
+        """Writes the message as raw data or a JSON line, starting the response; a disconnect cancels."""
         try:
             await self.begin()
             await self.response.write(message.data if self.plain else to_json(message).encode() + b"\n")
@@ -217,6 +219,7 @@ class _AiohttpLogHandler(logging.Handler):
 
 
 def aiohttp_logger() -> logging.Logger:
+    """Returns a new, unregistered logger that passes aiohttp's errors to this module's handler."""
     logger = logging.Logger("aiohttp.server", logging.ERROR)
     logger.addHandler(_AiohttpLogHandler())
     return logger
@@ -228,6 +231,7 @@ async def _json(message: Message) -> str:
 
 
 def _refused(status: int, fields: Mapping[str, str]) -> web.Response:
+    """Returns a JSON response with the status, its usual headers, and the fields under `error`."""
     text = json.dumps({"error": fields}) + "\n"
     return web.Response(text=text, status=status, content_type=_JSON, headers=REFUSAL_HEADERS.get(status))
 
@@ -268,6 +272,7 @@ def _certificate(request: web.BaseRequest) -> bytes:
 
 
 def _metadata(request: web.BaseRequest) -> dict[str, str]:
+    """Returns the authorization, idempotency, trace and `cloudless-` headers as gRPC metadata."""
     metadata = {}
     for name, text in request.headers.items():
         key = name.lower()

@@ -28,6 +28,7 @@ class PublishedHost(CoordinatorHost):
 
 
 def server_of(host: PublishedHost) -> web.Server:
+    """Returns an HTTP server for webhooks and the console that trusts the proxy's X-Real-IP."""
     console = Console(host)
 
     async def handle(request: web.BaseRequest) -> web.StreamResponse:

@@ -13,6 +13,7 @@ _VERBS: Final = ("GET", "POST", "PUT", "PATCH", "DELETE")  # in the order of the
 
 
 def _routes() -> Iterator[Route]:
+    """Yields a route for each HTTP binding, primary or additional, of every declared method."""
     for name, method in METHODS.items():
         for position, route in enumerate(() if method.http is None else (method.http, *method.http_also)):
             verb, address = route.split()
@@ -25,4 +26,5 @@ ROUTES: Final = tuple(sorted(_routes(), key=lambda route: _VERBS.index(route.ver
 
 
 def find(path: str) -> dict[str, tuple[Route, dict[str, str]]]:
+    """Returns the routes that match the path, with their path variables, by HTTP verb."""
     return find_among(ROUTES, path)

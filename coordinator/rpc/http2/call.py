@@ -148,6 +148,7 @@ class ServerCall(msgspec.Struct, eq=False):
     async def abort(
         self, code: grpc.StatusCode, details: str = "", trailing_metadata: Iterable[tuple[str, str | bytes]] = ()
     ) -> NoReturn:
+        """Sets the call's status and trailers, and raises AbortError."""
         self._code, self._details, self._trailers = code, details, trailing_metadata
         raise grpc.aio.AbortError("the call was aborted")
 

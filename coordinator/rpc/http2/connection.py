@@ -139,6 +139,7 @@ class Connection(asyncio.Protocol):
         self._paused = True
 
     def resume_writing(self) -> None:
+        """Clears the pause when the socket's buffer has drained, and wakes what waits to write."""
         self._paused = False
         self._wake()
 
@@ -274,6 +275,7 @@ class Connection(asyncio.Protocol):
                 waiting.set_result(None)
 
     def _close(self) -> None:
+        """Marks the connection as done, and half-closes a plaintext session or else closes the transport."""
         if not self.done.done():
             self.done.set_result(None)
         if self._session is not None and self._transport.can_write_eof():

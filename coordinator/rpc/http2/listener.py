@@ -32,6 +32,7 @@ class Listener:
     def __init__(
         self, bound: socket.socket, tls: ssl.SSLContext | None, connect: Callable[[], asyncio.BaseProtocol]
     ) -> None:
+        """Makes the bound socket non-blocking, and starts accepting connections on it."""
         self._loop = asyncio.get_running_loop()
         self._bound = bound
         self._tls = tls
@@ -79,6 +80,7 @@ class Listener:
             self._loop.add_reader(client, self._on_readable, client)
 
     def _drop_idle(self, client: socket.socket) -> None:
+        """Closes an idle client's socket, and removes its timer and its reader."""
         self._idle.pop(client).cancel()
         self._loop.remove_reader(client)
         client.close()
@@ -105,6 +107,7 @@ class Listener:
             self._loop.call_soon(self._start_handshake)
 
     async def _handshake(self, client: socket.socket) -> None:
+        """Connects the client to a new protocol, after any TLS handshake; a failure is only logged."""
         timeout_s = None if self._tls is None else _HANDSHAKE_TIMEOUT_S
         try:
             await self._loop.connect_accepted_socket(

@@ -58,6 +58,7 @@ class Http2Server:
         return self._sockets.bind(host, port)
 
     async def start(self) -> None:
+        """Starts accepting on the bound sockets, and starts the task that checks the connections."""
         connect = self._probation.guard(self._connect, self._without_h2)
         self._listeners = [Listener(bound, self._tls, connect) for bound in self._sockets.take()]
         self._checking = asyncio.create_task(self._check(), name="rpc.check_connections")
@@ -148,11 +149,13 @@ class Sockets:
         return taken
 
     def close(self) -> None:
+        """Closes the bound sockets that have not been taken yet."""
         for bound in self.take():
             bound.close()
 
 
 async def _wait(futures: Sequence[asyncio.Future[None]], within_s: float) -> None:
+    """Waits until all futures are done or the time is up, without raising or cancelling any."""
     if futures:
         await asyncio.wait(futures, timeout=within_s)
 

@@ -64,6 +64,7 @@ class Auditing:
         }
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
+        """Returns a wrapper that audits only the denials or all outcomes, as the method declares."""
         declared = self._methods.get(method.name, _UNKNOWN)
 
         async def denials(call: Call, request: object) -> object:
@@ -165,6 +166,7 @@ class Auditing:
                 self._recorder.add_read(replace(record, resource=resource))
 
     def _unsuccessful(self, call: Call, method: _Method, subject: Subject, error: BaseException) -> None:
+        """Records a denied, failed or cancelled call in the audit log, with its reason."""
         cancelled = isinstance(error, asyncio.CancelledError)
         reason = error.reason if isinstance(error, CloudlessError) else "Cancelled" if cancelled else "Internal"
         record = self._now(self._record(call, method, subject), _outcome(error), reason)
@@ -259,6 +261,7 @@ def _certified(call: Call) -> str:
 
 @lru_cache(maxsize=256)
 def _certificate_actor(pem: bytes) -> str:
+    """Returns the certificate's identity as `KIND/NAME`, or the anonymous actor if it is unreadable."""
     try:
         who = read_certificate(pem).spiffe_id
     except CloudlessError:

@@ -57,6 +57,7 @@ class Subject(NamedTuple):
 
 class Subjects:
     def __init__(self, rpc: MethodDescriptor, rule: Rule) -> None:
+        """Derives from the RPC's descriptor its kind of resource, and its fields for names and details."""
         field = rpc.input_type.fields_by_name.get("start")
         start = None if field is None else field.message_type  # a numeric `start` field is not a stream's start message
         fields = (rpc.input_type if start is None else start).fields_by_name
@@ -96,6 +97,7 @@ class Subjects:
         return Subject(_checked(metadata.namespace or DEFAULT_NAMESPACE), (_named(self.kind, metadata.name),), "")
 
     def _namespace(self, request: Message, message: Any) -> str:
+        """Returns the request's namespace for the audit record, or "" if it names none or several."""
         if self._rule.scope in (Scope.NAMED, Scope.VISIBLE):
             found = tuple(self._rule.namespaces(request) or ())
             return _checked(found[0]) if len(found) == 1 else ""

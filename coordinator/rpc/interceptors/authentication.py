@@ -89,6 +89,8 @@ class Authentication:
         self._sweep_at = _SWEEP_SIZE_MIN  # the cache size that triggers the next sweep
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
+        """Returns a wrapper that sets the call's principal: anonymous for logins, else the verified caller."""
+
         def authenticate(call: Call, request: object) -> Awaitable[Any]:
             call.principal = self.caller(call.context)
             return proceed(call, request)
@@ -245,6 +247,7 @@ class Authentication:
 
     @staticmethod
     def _user_bindings(state: State, name: str) -> tuple[RoleBinding, ...]:
+        """Returns the user's role bindings, and raises Unauthenticated for an unknown or revoked user."""
         user = state.users.get(name)
         if user is None:
             raise Unauthenticated(

@@ -72,6 +72,7 @@ class Authorization:
         self._shutdown_error: CloudlessError | None = None
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
+        """Returns a wrapper that checks the method's access rule, and denies all for an undeclared method."""
         declared, streaming = self._methods.get(method.name), method.streaming
         rule = _NOBODY if declared is None else declared.access
         # Caches the last allowed caller and namespaces, because the next call usually repeats them. A role change
@@ -185,6 +186,7 @@ class Authorization:
                 del self._held[who]
 
     def _recheck(self, stream: _Stream, now_ms: int) -> None:
+        """Refreshes an open stream's principal, and raises if its credential or its role has ended."""
         caller = stream.call.caller
         if caller.token_id:
             stream.call.principal = caller = self._authentication.bearer_now(stream.call.context)
@@ -220,6 +222,7 @@ class Authorization:
             self._deny(call, f"{_who(caller)} needs role {rule.role} or higher in some namespace", "RoleRequired")
 
     def _deny_role(self, call: Call, rule: Rule, namespace: str) -> NoReturn:
+        """Raises PermissionDenied, naming the role that the caller lacks in the namespace."""
         self._deny(
             call,
             f"{_who(call.caller)} needs {described(rule, namespace)} for {call.method.rpartition('/')[2]}",
@@ -227,6 +230,7 @@ class Authorization:
         )
 
     def _deny(self, call: Call, message: str, reason: str) -> NoReturn:
+        """Counts and logs the denial, and raises PermissionDenied."""
         DENIED.labels(call.method, reason).inc()
         log.warning("security.authz_denied", caller=call.caller.actor, reason=reason, detail=message)
         remedy = _REMEDIES.get(reason, "")

@@ -70,6 +70,8 @@ class Consistency:
         self._identify = identify
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
+        """Returns a wrapper that puts a barrier before reads, and on followers retries writes after one."""
+
         def read(call: Call, request: Any) -> Awaitable[Any]:
             return self._read(call, request, proceed)
 
@@ -135,6 +137,7 @@ class Consistency:
     async def _barrier(
         self, remedy: str = "try again in a moment, or read this coordinator's local state with --stale"
     ) -> None:
+        """Waits for a read barrier, and raises Unavailable with NoLeader if no leader confirms it."""
         try:
             await self._store.read_barrier()
         except Unavailable as error:

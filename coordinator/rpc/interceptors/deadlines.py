@@ -22,6 +22,8 @@ class Deadlines:
         self._max = _Limit(max_ms / 1000)
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
+        """Returns a wrapper that enforces the default or maximum deadline; streams are left unwrapped."""
+
         def limit(call: Call, request: Any) -> Awaitable[Any]:
             """Runs the call under the default deadline if it has none, or the maximum if its own is longer."""
             remaining = call.context.time_remaining()

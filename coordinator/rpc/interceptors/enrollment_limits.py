@@ -29,6 +29,8 @@ class ConcurrencyLimit:
         self._logged: set[str] = set()  # sources with open calls whose limiting was already logged
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
+        """Returns a wrapper that refuses a call when too many are open, in total or from its address."""
+
         async def limit(call: Call, request: Any) -> Any:
             source = source_of(call.context.peer())
             if self._open[source] >= self._per_address or self._open.total() >= self._total:

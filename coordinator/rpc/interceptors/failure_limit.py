@@ -36,6 +36,8 @@ class FailureLimit:
         self._buckets = TokenBuckets(burst=BURST, period=INTERVAL_MS, keys_max=SOURCES_MAX)
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
+        """Returns a wrapper that counts failed authentications against the caller's address."""
+
         async def counted(call: Call, request: Any) -> Any:
             """Runs the call, and charges its source address if authentication fails."""
             try:

@@ -35,6 +35,8 @@ class MemberHints:
         self._trailer: tuple[tuple[str, str], ...] = ()
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
+        """Returns a wrapper that adds trailers about a stale list of coordinators or a CA rotation."""
+
         def add_hints(call: Call, request: object) -> Awaitable[object]:
             known = call.metadata.get(COORDINATORS_METADATA)
             if known is not None:

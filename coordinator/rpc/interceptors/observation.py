@@ -75,6 +75,7 @@ class Observation:
         self._logs_all = self._log.is_enabled_for(logging.DEBUG)
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
+        """Returns a wrapper that sets the request id, traces, handles errors and records the call's metrics."""
         durations = None if method.streaming else DURATION.series(method.name)
 
         async def observe(call: Call, request: Any) -> Any:
@@ -127,6 +128,7 @@ class Observation:
                     span.set_attributes({"rpc.grpc.status": call.code, "request_id": call.request_id})
 
     def _log_outcome(self, call: Call, seconds: float) -> None:
+        """Logs a server fault as a warning, a refusal as info, and any other outcome as debug."""
         caller = call.principal.actor if call.principal else ""
         if call.code in _SERVER_FAULTS and call.reason not in _LOGGED_ONCE:
             self._log.warning(

@@ -73,6 +73,7 @@ def _workload_touched(change: Change) -> Iterable[Key]:
 
 
 def _workload_labels(state: State, replica: Replica) -> Mapping[str, str]:
+    """Returns the labels of the replica's workload, or none if that no longer exists."""
     record = state.workloads.get((replica.namespace, replica.workload))
     return record.metadata.labels if record is not None else {}
 

@@ -48,6 +48,7 @@ class Query(Generic[T]):
     namespace: str = ""  # the only one that was asked for
 
     def matches(self, collection: Collection[T], state: State, item: T) -> bool:
+        """Returns whether the item's namespace is visible, and it passes the filter and the selector."""
         return (
             self.visible(collection.namespace(item))
             and self.where(item)
@@ -236,6 +237,7 @@ def by_prefix(collection: Collection[T], state: State, text: str, *, namespace: 
 
 
 def _with_prefix(collection: Collection[T], state: State, text: str, namespace: str) -> list[T]:
+    """Returns the namespace's items whose keys start with the text, or none for empty text."""
     table = collection.table(state).items() if text else ()
     return [item for key, item in table if key.startswith(text) and collection.namespace(item) == namespace]
 

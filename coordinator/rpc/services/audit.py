@@ -39,6 +39,7 @@ class AuditService(BaseHandlers):
     async def ListAuditRecords(
         self, request: pb.ListAuditRecordsRequest, context: object
     ) -> pb.ListAuditRecordsResponse:
+        """Returns a filtered page of audit records, from only the namespaces that the caller administers."""
         if request.outcome and request.outcome not in OUTCOMES:
             raise InvalidArgument("the outcome is not known", reason="BadOutcome", remedy=f"use {', '.join(OUTCOMES)}")
         caller = current().caller
@@ -92,6 +93,7 @@ class AuditService(BaseHandlers):
             raise _pruned()
 
     async def ResetAuditLog(self, request: pb.ResetAuditLogRequest, context: object) -> pb.ResetAuditLogResponse:
+        """Resets the audit log, and refuses unless its checkpoints are damaged."""
         backend = self._backend
         if not backend.remembers() and not await backend.audit_checkpoints.damaged():
             raise FailedPrecondition(
@@ -121,6 +123,7 @@ def _messages(records: Iterable[AuditRecord]) -> list[pb.AuditRecord]:
 
 
 def _pruned() -> Unavailable:
+    """Returns the error that the oldest records were pruned during an export."""
     return Unavailable(
         "the oldest audit records were pruned during the export", reason="AuditLogPruned", remedy="start it again"
     )

@@ -38,6 +38,7 @@ class Authorities(BaseHandlers):
         return pb.GetAuthorityStatusResponse(status=self._status())
 
     async def RotateAuthority(self, request: pb.RotateAuthorityRequest, context: object) -> pb.RotateAuthorityResponse:
+        """Starts a CA rotation with a new root unless one is under way, and returns the CA's status."""
         backend, expected = self._backend, required(request.current_root_sha256, "current_root_sha256")
         async with backend.authority.changing:
             authority = await self._current()
@@ -64,6 +65,7 @@ class Authorities(BaseHandlers):
     async def FinishAuthorityRotation(
         self, request: pb.FinishAuthorityRotationRequest, context: object
     ) -> pb.FinishAuthorityRotationResponse:
+        """Finishes a CA rotation unless that would cut members off, and returns the CA's status."""
         backend, authority = self._backend, await self._current()
         if authority.phase == PREPARING:
             raise FailedPrecondition(
@@ -78,6 +80,7 @@ class Authorities(BaseHandlers):
         return pb.FinishAuthorityRotationResponse(status=self._status())
 
     def _check_no_member_is_cut_off(self, authority: Authority, *, force: bool) -> None:
+        """Raises if members depend on the other root, or, if forced, if a majority would be cut off."""
         state = self._backend.state
         members = {name for name, record in state.coordinators.items() if not record.removed}
         if force and 2 * len(members.intersection(authority.acknowledged)) <= len(members):
@@ -102,6 +105,7 @@ class Authorities(BaseHandlers):
     async def AbortAuthorityRotation(
         self, request: pb.AbortAuthorityRotationRequest, context: object
     ) -> pb.AbortAuthorityRotationResponse:
+        """Starts reverting the CA rotation and returns the status; raises if none is in progress."""
         backend, authority = self._backend, await self._current()
         if authority.phase != REVERTING and not backend.remembers():
             if authority.phase == STABLE:
@@ -125,6 +129,7 @@ class Authorities(BaseHandlers):
     async def ReissueCertificate(
         self, request: pb.ReissueCertificateRequest, context: object
     ) -> pb.ReissueCertificateResponse:
+        """Returns a new certificate for an entitled key, and otherwise raises Unauthenticated."""
         issued = await reissue(self._backend, request.csr_der, request.held_chain_pem)
         if issued is None:
             raise Unauthenticated(
@@ -147,6 +152,7 @@ class Authorities(BaseHandlers):
         return authority if authority.step else Authority((own,), signing=own.sha256)
 
     def _status(self) -> pb.AuthorityStatus:
+        """Returns the CA's phase, its roots with their roles, and the dependent members, from local state."""
         authority = self._local()
         roles = {authority.other: "next" if authority.phase == PREPARING else "trusted", authority.signing: "signing"}
         roots = [

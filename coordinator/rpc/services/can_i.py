@@ -23,6 +23,7 @@ class Access:
         self._by_name = {method.name.lower(): method for path, method in methods.items() if path.startswith(API)}
 
     async def CanI(self, request: pb.CanIRequest, context: object) -> pb.CanIResponse:
+        """Returns whether the caller may call the method in the namespace, and if not, why."""
         name, namespace = required(request.method, "method")[:_NAME_LENGTH_MAX], namespace_or_default(request.namespace)
         if namespace != EVERYWHERE:
             refuse_violations(validate_name(namespace, "namespace"))

@@ -95,6 +95,7 @@ class Cluster:
         self._backups = Backups(backend.store, lambda: read_identity(backend.config.data_dir), backend.clock)
 
     async def GetStatus(self, request: pb.GetStatusRequest, context: object) -> pb.GetStatusResponse:
+        """Returns this coordinator's status: log indexes, members, counts, disk, backups and keys."""
         backend, hashed = self._backend, not request.omit_state_hash
         # One scan at a time, cached per state: any user may call this, and it scans the whole state.
         async with self._counting[hashed]:
@@ -236,6 +237,7 @@ class Cluster:
     async def TransferLeadership(
         self, request: pb.TransferLeadershipRequest, context: object
     ) -> pb.TransferLeadershipResponse:
+        """Hands leadership to the named or any other voter, and returns the new leader's id."""
         status = self._backend.store.status()
         if not request.id and status.engine == "raft" and sum(member.voter for member in status.members) == 1:
             raise FailedPrecondition(
@@ -248,6 +250,7 @@ class Cluster:
         return pb.TransferLeadershipResponse(leader_id=leader)
 
     async def GetMove(self, request: pb.GetMoveRequest, context: object) -> pb.GetMoveResponse:
+        """Returns the settings and file sizes that a move would carry over, and any move's progress."""
         config, status = self._backend.config, self._backend.move
         settings, local_settings = moved_settings.of(config)
         files = await asyncio.to_thread(moved_files.listed, config.data_dir)
@@ -329,6 +332,7 @@ class Cluster:
 
 
 def _shared_settings(network: NetworkConfig) -> dict[str, str]:
+    """Returns the non-empty network ranges, which all coordinators must share, by setting name."""
     ranges = {"replicas": network.replicas, "services": network.services, "devices": network.devices}
     ranges["own_subnets"] = ",".join(network.own_subnets)
     return {f"network.{name}": value for name, value in ranges.items() if value}
@@ -342,6 +346,7 @@ def _is_remote(client_machine_id: str, peer: str) -> bool:
 
 
 def _check_not_last(state: State, status: EngineStatus, name: str) -> None:
+    """Raises FailedPrecondition if the named coordinator is the only voter."""
     voters = [member.id for member in status.members if member.voter]
     if status.engine == "etcd":  # this engine reports no members
         voters = [record.id for record in state.coordinators.values() if not record.removed]
@@ -371,6 +376,7 @@ def _views(state: State, status: EngineStatus, *, asked: str) -> Iterator[pb.Coo
 
 
 def _role(member: MemberStatus | None) -> str:
+    """Returns "leader", "voter" or "learner", or "" for None."""
     if member is None:
         return ""
     if member.leader:

@@ -51,6 +51,7 @@ class Enrollment:
         self._reported: set[tuple[str, int]] = set()
 
     async def Enroll(self, request: pb.EnrollRequest, context: object) -> pb.EnrollResponse:
+        """Enrolls a node and returns its first certificate, or only checks the request in a dry run."""
         if request.dry_run:
             with _observed_refusal(ENROLLMENTS, node=request.node_name[:64]):
                 self._check_new_device(request)
@@ -72,6 +73,7 @@ class Enrollment:
         admitting_token(self._backend.state, command, now_ms=self._backend.clock.now_ms())
 
     async def _enroll(self, request: pb.EnrollRequest) -> pb.EnrollResponse:
+        """Checks the join token, signs the node's request, records the enrollment, and returns the result."""
         backend = self._backend
         claims = self._claims(request.token)
         spiffe_id = SpiffeId(backend.trust_domain, NODE, request.node_name)

@@ -31,6 +31,7 @@ Matches = Callable[[Event], bool]
 
 class Events(BaseHandlers):
     async def ListEvents(self, request: pb.ListEventsRequest, context: object) -> pb.ListEventsResponse:
+        """Returns the newest matching events within the count and size limits, oldest first."""
         if not 0 <= request.limit <= LIMIT_MAX:
             raise InvalidArgument(f"limit must be 0 to {LIMIT_MAX}", reason="BadLimit")
         limit = request.limit or LIMIT_DEFAULT

@@ -62,6 +62,7 @@ class Members(BaseHandlers):
         )
 
     async def AddLearner(self, request: pb.AddLearnerRequest, context: object) -> pb.AddLearnerResponse:
+        """Adds the calling coordinator as a learner, or as a successor, and returns the cluster's id."""
         name = await self._admitted()
         address = required(request.member_address, "member_address")
         split(address, "member_address")  # only a valid address may enter the log
@@ -116,6 +117,7 @@ class Members(BaseHandlers):
         return pb.BequeathResponse(offset=offset)
 
     async def _why_not_ready(self, identity_files: Sequence[str]) -> str:
+        """Returns why this successor cannot take over yet (lag, master key or CA keys), or else ""."""
         backend = self._backend
         if move.pending_successor(backend.store.status()) != backend.config.id or not backend.ready():
             return "has not caught up yet"

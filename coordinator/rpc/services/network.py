@@ -33,11 +33,13 @@ NODES_AT_ONCE: Final = 64
 
 
 def find_node(state: State, text: str) -> Node:
+    """Returns the node with this id or unique id prefix, and raises if there is none."""
     return listing.by_prefix(NODES, state, required(text, "id"))
 
 
 class NetworkProbes(BaseHandlers):
     async def GetPath(self, request: pb.GetPathRequest, context: object) -> pb.GetPathResponse:
+        """Asks the source node for its overlay path to the target node, and returns it."""
         source, target = self._pair(request.source, request.target)
         opening = session_pb2.OpenChannel(path=session_pb2.PathOpen(node_id=target))
         answer = pb.GetPathResponse(source=source, target=target)
@@ -47,6 +49,7 @@ class NetworkProbes(BaseHandlers):
         return answer
 
     async def Ping(self, request: pb.PingRequest, context: object) -> AsyncIterator[pb.PingResponse]:
+        """Has the source node ping another node or an address and port, and yields each reply."""
         ping = session_pb2.PingOpen(
             count=request.count or PINGS,
             interval_ms=request.interval_ms or INTERVAL_MS,
@@ -67,6 +70,7 @@ class NetworkProbes(BaseHandlers):
     async def DiagnoseNetwork(
         self, request: pb.DiagnoseNetworkRequest, context: object
     ) -> AsyncIterator[pb.DiagnoseNetworkResponse]:
+        """Yields the network diagnosis of one node, or of all in order of name, asking several at once."""
         state = self._backend.state
         nodes = [find_node(state, request.id)] if request.id else [state.nodes[name] for name in sorted(state.nodes)]
         away = [node.id for node in state.nodes.values() if node.state is not NodeState.READY]

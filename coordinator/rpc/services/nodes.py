@@ -66,6 +66,7 @@ class Nodes(NetworkProbes):
                 yield pb.WatchNodesResponse(**event.fields())
 
     async def UpdateNode(self, request: pb.UpdateNodeRequest, context: object) -> pb.UpdateNodeResponse:
+        """Changes a node's cordon, drain, labels and taints; refuses to erase data without `erase_data`."""
         self._check_known(request.id)
         update = UpdateNode(
             node_id=request.id,
@@ -85,6 +86,7 @@ class Nodes(NetworkProbes):
         return pb.UpdateNodeResponse(node=self._view(state, state.nodes.get(request.id) or Node(request.id)))
 
     async def RemoveNode(self, request: pb.RemoveNodeRequest, context: object) -> pb.RemoveNodeResponse:
+        """Removes the node, and refuses if that would lose data that the request does not abandon."""
         self._check_known(request.id)
         removal = RemoveNode(request.id, request.force, request.abandon_volumes)
         stakes = [] if self._backend.remembers() else await stakes_of(self._backend, removal)
@@ -110,6 +112,7 @@ class Nodes(NetworkProbes):
             listing.exact(NODES, self._backend.state, required(node_id, "id"))
 
     def _view(self, state: State, node: Node) -> pb.NodeView:
+        """Returns the node with its reservations, GPU use, any refused device, and its live reports."""
         view = pb.NodeView(heartbeat_age_ms=NOT_CONNECTED_MS, replicas=len(state.replicas_by_node.get(node.id, ())))
         fill(node, view.node)
         fill(node_reserved(state, node.id), view.reserved)

@@ -75,6 +75,7 @@ class Planning:
     async def ExplainPlacement(
         self, request: pb.ExplainPlacementRequest, context: object
     ) -> pb.ExplainPlacementResponse:
+        """Returns where one more replica would be placed now and why, with remedies if it fits nowhere."""
         inputs = self._inputs()
         namespace, name = namespace_or_default(request.namespace), required(request.name, "name")
         record = inputs.state.workloads.get((namespace, name))
@@ -84,6 +85,7 @@ class Planning:
         return await work_pool.run(current().caller.share, _explain, inputs, record, replica)
 
     async def PlanWorkloads(self, request: pb.PlanWorkloadsRequest, context: object) -> pb.PlanWorkloadsResponse:
+        """Dry-runs the workloads and volumes, and returns the changes, outlooks and data at stake."""
         inputs = self._inputs()
         asked = await read(request, puts_of, inputs.state)
         puts = [await self._admissions.decided(inputs.state, put, put.metadata.namespace, asked) for put in asked]
@@ -95,6 +97,7 @@ class Planning:
         )
 
     async def Simulate(self, request: pb.SimulateRequest, context: object) -> pb.SimulateResponse:
+        """Dry-runs the loss of nodes or zones, and returns the changes, outlooks and data at stake."""
         inputs = self._inputs()
         if request.at_ms < 0:
             raise InvalidArgument(f"at_ms is {request.at_ms}", reason="BadTime", remedy="give a time after 1970")
@@ -109,6 +112,7 @@ class Planning:
         )
 
     def _inputs(self) -> _Inputs:
+        """Returns the current state, index, time, score weights and node usage for a dry run."""
         snapshot = self._backend.store.snapshot
         usage = self._backend.hub.usages()
         return _Inputs(snapshot.state, snapshot.index, self._backend.store.now_ms(), self._weights, usage)
@@ -126,6 +130,7 @@ class Planning:
 
 
 def _explain(inputs: _Inputs, record: WorkloadRecord, replica: Replica | None) -> pb.ExplainPlacementResponse:
+    """Places one replica in a dry run, and returns the decision, any recorded one, and remedies."""
     arguments: dict[str, Any] = {"weights": inputs.weights, "usage": inputs.usage, "now_ms": inputs.now_ms}
     waiting = (
         other
@@ -180,6 +185,7 @@ def _plan(inputs: _Inputs, volumes: list[Command], puts: list[PutWorkload]) -> D
 
 
 def _simulate_outage(inputs: _Inputs, away: set[str], at_ms: int) -> DryRunResult:
+    """Returns the forecast of what the reconciler would do without these nodes at the given time."""
     what_if = inputs.what_if(at_ms=at_ms)
     what_if.drop_nodes(away)
     return what_if.forecast()
@@ -230,6 +236,7 @@ def _data(stakes: Sequence[at_stake.Stake]) -> list[pb.DataAtStake]:
 
 
 def _outlooks(forecast: DryRunResult, stakes: Sequence[at_stake.Stake]) -> list[pb.WorkloadOutlook]:
+    """Returns each workload's forecast replica counts, with warnings of data loss in its message."""
     losses = at_stake.warnings(stakes)
     return [
         pb.WorkloadOutlook(

@@ -51,6 +51,7 @@ class FactReader:
             return await work_pool.run(share, decide, Facts(self._backend.clock.now_ms(), coordinators, **found))
 
     async def statuses(self, context: Any) -> list[control_pb2.GetStatusResponse]:
+        """Returns this coordinator's status, without its state hash, followed by those of its peers."""
         own = await self._handler("GetStatus")(control_pb2.GetStatusRequest(omit_state_hash=True), context)
         return [own, *await self._backend.peer_statuses()]
 
@@ -81,6 +82,7 @@ class FactReader:
 
 class Problems(FactReader):
     async def ListProblems(self, request: pb.ListProblemsRequest, context: Any) -> pb.ListProblemsResponse:
+        """Returns the problems that the caller may see, up to a limit, and the number left out."""
         caller = current().caller
         namespace = None if request.all_namespaces else namespace_or_default(request.namespace)
         sees_fabric = caller.may(Role.VIEWER, EVERYWHERE)

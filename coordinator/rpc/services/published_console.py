@@ -32,6 +32,7 @@ def console_hosts(state: State) -> set[str]:
 
 
 def publishes_webhook(state: State, host: str, path: str) -> bool:
+    """Returns whether a git webhook ingress has this host and path, within its own namespace's paths."""
     return any(
         (rule.host, rule.path) == (host, path) and path.startswith(webhook_path(namespace, ""))
         for (namespace, _), ingress in state.table(Ingress).items()
@@ -56,6 +57,7 @@ class Tunnels(BaseHandlers):
         return self.create_server()
 
     async def ReachConsole(self, stream: _Stream, context: object) -> None:
+        """Tunnels an ingress node's byte stream to the console's HTTP server until that closes it."""
         require_ingress_node(self._backend.state)
         near, far = socket.socketpair()
         # The browser's calls must not inherit the identity of this call.

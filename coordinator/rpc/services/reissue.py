@@ -137,6 +137,7 @@ def _member(request: CsrInfo) -> str:
 
 
 def _sign(backend: Backend, csr_der: bytes, request: CsrInfo, ttl_ms: int) -> IssuedCertificate:
+    """Notes the member for the audit log, checks the rotation's phase, and signs its request."""
     note_for_audit(actor=_member(request), resource=_member(request))
     check_in_current_phase(backend)
     return backend.authority.sign_csr(csr_der, request.spiffe_id, ttl_ms)

@@ -64,6 +64,7 @@ class Sessions:
     async def Connect(
         self, stream: GrpcMessageStream[pb.ConnectResponse, pb.ConnectRequest], context: ServerCall
     ) -> None:
+        """Serves the calling node's session stream until it ends."""
         caller = current().caller
         await self._backend.hub.serve(
             caller.name, stream, address=context.peer(), is_other=lambda node: is_superseded(caller, node)

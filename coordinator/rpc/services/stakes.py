@@ -32,6 +32,7 @@ _STORAGE_HEALTH: Final[Any] = next(table.record for table in TABLES if table.rec
 async def forecast_stakes(
     backend: Backend, before: State, forecast: DryRunResult, *, away: Collection[str]
 ) -> list[Stake]:
+    """Asks the nodes about the replicas that the forecast ends, and returns the data at stake."""
     ended = await asyncio.to_thread(at_stake.ended, before, forecast.after or before)
     return await asyncio.to_thread(_listed, before, forecast, await node_reports(backend, before, ended), away)
 

@@ -26,6 +26,7 @@ BY_BEARER_TTL_MS_MAX: Final = 3_600_000
 
 class Tokens(BaseHandlers):
     async def CreateToken(self, request: pb.CreateTokenRequest, context: object) -> pb.CreateTokenResponse:
+        """Stores a join token and returns its JWT; a bearer may create only a short single-use one."""
         backend = self._backend
         now_ms = backend.clock.now_ms()
         asked = JoinToken(

@@ -39,6 +39,7 @@ async def usage_by_node(
 
 
 async def ask_nodes(hub: SessionHub, replicas: Iterable[Replica], question: session_pb2.UsageOpen) -> list[NodeAnswer]:
+    """Asks the replicas' nodes for their usage, several at once, and returns an answer per node."""
     by_node: defaultdict[str, set[str]] = defaultdict(set)
     for replica in replicas:
         by_node[replica.node_id].add(replica.id)
@@ -54,6 +55,7 @@ async def ask_nodes(hub: SessionHub, replicas: Iterable[Replica], question: sess
 async def _ask(
     hub: SessionHub, node_id: str, replica_ids: frozenset[str], question: session_pb2.UsageOpen
 ) -> NodeAnswer:
+    """Returns one node's usage of the replicas, or an answer with the failure instead of raising."""
     opening = session_pb2.OpenChannel(usage=question)
     opening.usage.replica_ids.extend(sorted(replica_ids))
     timeout_s = USAGE_TIMEOUT_S + max(0, question.interval_ms - USAGE_INTERVAL_MS) / 1000

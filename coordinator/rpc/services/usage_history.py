@@ -52,6 +52,7 @@ class Usage(BaseHandlers):
     async def CopyUsageHistory(
         self, request: pb.CopyUsageHistoryRequest, context: object
     ) -> AsyncIterator[pb.CopyUsageHistoryResponse]:
+        """Yields this coordinator's stored usage history from the start time in parts, if it keeps any."""
         if self._backend.usage_history.bytes_max:
             async for part in copies.parts(self._backend.usage_history, start_minute=request.start_ms // MINUTE_MS):
                 yield part
@@ -87,6 +88,7 @@ class Usage(BaseHandlers):
 
 
 def _check(holds: bool, message: str) -> None:
+    """Raises InvalidArgument with the message and the reason OutOfRange unless the condition holds."""
     if not holds:
         raise InvalidArgument(message, reason="OutOfRange")
 

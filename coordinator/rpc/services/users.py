@@ -36,6 +36,7 @@ log = structlog.get_logger(__name__)
 
 class Users(BaseHandlers):
     async def PutUser(self, request: pb.PutUserRequest, context: object) -> pb.PutUserResponse:
+        """Creates or updates a user's roles, and also issues a certificate if the request has a CSR."""
         backend = self._backend
         bindings = tuple(from_proto(binding, RoleBinding) for binding in request.bindings)
         user = User(name=request.name, bindings=bindings, created_at_ms=backend.clock.now_ms())
@@ -108,6 +109,7 @@ class Users(BaseHandlers):
             raise Unavailable("the new key could not be recorded", reason="KeyNotRecorded", remedy="try again")
 
     def _sign(self, csr_der: bytes, name: str, ttl_ms: int, description: str = "") -> IssuedCertificate:
+        """Signs the CSR as the named user's certificate, with the default lifetime if none is given."""
         backend = self._backend
         expected = SpiffeId(backend.trust_domain, USER, name)
         ttl_ms = ttl_ms or backend.config.identity.user_certificate_ttl_ms
@@ -115,6 +117,7 @@ class Users(BaseHandlers):
 
 
 def _log_issued(issued: IssuedCertificate, name: str) -> None:
+    """Counts an issued user certificate in the metrics, and logs it."""
     ISSUED.labels(USER).inc()
     log.info("security.cert_issued", user=name, serial=issued.serial, expires_at_ms=issued.expires_at_ms)
 

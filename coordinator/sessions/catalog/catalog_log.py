@@ -118,6 +118,7 @@ class CatalogueLog:
 
 
 def _hash(entry: Entry | None) -> int:
+    """Returns a truncated SHA-256 of the entry's type and bytes as an integer, or 0 for None."""
     if entry is None:
         return 0
     data = entry.DESCRIPTOR.name.encode() + entry.SerializeToString(deterministic=True)

@@ -46,6 +46,7 @@ class Buckets(KindHandlers[Bucket, BucketSpec]):
         self._envelope = Envelope.of(backend.keyring)
 
     async def write(self, request: PutRequest, metadata: Metadata, spec: BucketSpec) -> tuple[ApplyResult, State]:
+        """Creates or updates the bucket with a sealed data key, or dry-runs that."""
         expected = expected_revision(request)
         put = partial(
             sealing.put_bucket, envelope=self._envelope, metadata=metadata, spec=spec, expected_revision=expected
@@ -79,6 +80,7 @@ class Buckets(KindHandlers[Bucket, BucketSpec]):
         nodes = sum(not holder.gone and not holder.draining for holder in holders(state).values())
 
         def render(bucket: Bucket) -> Message:
+            """Returns the bucket's message with its usage and the status of its snapshots."""
             usage = usage_of(state, bucket)
             status = BucketStatus(usage.objects, usage.versions, usage.uploads, usage.size_bytes, nodes)
             return to_proto(replace(bucket, status=status, snapshots=_snapshots(state, bucket)), bucket_pb2.Bucket)

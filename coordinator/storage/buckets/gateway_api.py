@@ -41,6 +41,7 @@ class S3Gateway:
     async def ResolveAccessKey(
         self, request: pb.ResolveAccessKeyRequest, context: object
     ) -> pb.ResolveAccessKeyResponse:
+        """Returns an access key's secret and scope to a gateway, after a read barrier."""
         await self._backend.store.read_barrier()  # a node must not get a revoked key by asking for a stale read
         state, grant = self._backend.state, self._grant(request.access_key_id)
         if grant.derived_for:
@@ -54,12 +55,14 @@ class S3Gateway:
         )
 
     async def OpenBucket(self, request: pb.OpenBucketRequest, context: object) -> pb.OpenBucketResponse:
+        """Authorizes read access after a read barrier, and returns the bucket with its plain data key."""
         await self._backend.store.read_barrier()
         bucket = self._authorize(request.access, write=False)
         key = sealing.data_key(self._backend.state, self._envelope, bucket.metadata.namespace, bucket.metadata.name)
         return pb.OpenBucketResponse(bucket=to_proto(bucket, bucket_pb2.Bucket), data_key=key)
 
     async def ListS3Buckets(self, request: pb.ListS3BucketsRequest, context: object) -> pb.ListS3BucketsResponse:
+        """Returns the name, creation time and uid of each bucket that the access key covers."""
         await self._backend.store.read_barrier()
         grant, answer = self._grant(request.access_key_id), pb.ListS3BucketsResponse()
         covered = filter(grant.covers, self._backend.state.table(Bucket).values())
@@ -72,6 +75,7 @@ class S3Gateway:
         return answer
 
     async def CreateS3Bucket(self, request: pb.CreateS3BucketRequest, context: object) -> pb.CreateS3BucketResponse:
+        """Creates the bucket in the key's namespace, or reports that a bucket that the key covers exists."""
         backend, name = self._backend, request.access.bucket
         grant = await self._grant_for_change(request.access)
         for violation in validate_bucket_name(name, "name"):
@@ -111,6 +115,7 @@ class S3Gateway:
         return pb.DeleteS3BucketResponse()
 
     async def GetCorsRules(self, request: pb.GetCorsRulesRequest, context: object) -> pb.GetCorsRulesResponse:
+        """Returns the bucket's CORS rules, or none if it is missing or the calling node does not serve it."""
         state, node_id = self._backend.state, current().caller.name
         bucket = bucket_named(state, request.bucket)
         rules = bucket.spec.cors if bucket is not None and grants.answers_for(state, node_id, bucket) else ()

@@ -56,6 +56,7 @@ class Grant(NamedTuple):
     derived_for: str = ""  # if set, the secret is derived from this and the bucket's secret; otherwise it is stored
 
     def covers(self, bucket: Bucket) -> bool:
+        """Returns whether the bucket is in the grant's namespace and is the named one, or any non-internal."""
         name = bucket.metadata.name
         named = name == self.bucket if self.bucket else not is_internal(name)
         return named and bucket.metadata.namespace == self.namespace

@@ -26,6 +26,7 @@ class BucketKeys:
         self._envelope = Envelope.of(backend.keyring)
 
     async def IssueBucketKey(self, request: pb.IssueBucketKeyRequest, context: object) -> pb.IssueBucketKeyResponse:
+        """Returns the caller's matching access key with its secret, and creates one only if there is none."""
         backend, wanted, created = self._backend, _wanted(request), False
         await backend.store.read_barrier()  # a stale read could return a revoked key
         if keys.find_like(backend.state, wanted) is None:
@@ -40,6 +41,7 @@ class BucketKeys:
         return pb.IssueBucketKeyResponse(key=to_proto(key, pb.BucketKey), secret_access_key=secret, created=created)
 
     async def ListBucketKeys(self, request: pb.ListBucketKeysRequest, context: object) -> pb.ListBucketKeysResponse:
+        """Lists the namespace's keys that cover the bucket, or all of them, and marks the inactive ones."""
         state, now_ms = self._backend.state, self._backend.clock.now_ms()
         namespace, bucket = namespace_or_default(request.namespace), request.bucket
         if bucket and (namespace, bucket) not in state.table(Bucket):
@@ -56,6 +58,7 @@ class BucketKeys:
         )
 
     async def RevokeBucketKey(self, request: pb.RevokeBucketKeyRequest, context: object) -> pb.RevokeBucketKeyResponse:
+        """Deletes an access key that the caller owns, or any in a namespace of which the caller is admin."""
         backend, caller, namespace = self._backend, current().caller, namespace_or_default(request.namespace)
         await backend.store.read_barrier()
         key = keys.find(backend.state, request.id)
@@ -74,6 +77,7 @@ class BucketKeys:
         return pb.RevokeBucketKeyResponse()
 
     async def ListS3Endpoints(self, request: pb.ListS3EndpointsRequest, context: object) -> pb.ListS3EndpointsResponse:
+        """Returns the S3 endpoints, the gateway nodes, and whether a holder is still starting."""
         state = self._backend.state
         return pb.ListS3EndpointsResponse(
             endpoints=s3_endpoints(state),

@@ -75,6 +75,7 @@ def works(state: State, key: BucketKey, now_ms: int) -> bool:
 
 
 def add_bucket_key(t: Transition, command: AddBucketKey) -> ApplyResult:
+    """Stores the key and its sealed secret unless a like one exists, and deletes dead keys first."""
     key = command.key
     if key.bucket and (key.namespace, key.bucket) not in t.state.table(Bucket):
         raise bucket_not_found(key.namespace, key.bucket)
@@ -108,6 +109,7 @@ def remove_bucket_key(t: Transition, command: RemoveBucketKey) -> ApplyResult:
 
 
 def remove(t: Transition, key_id: str) -> None:
+    """Deletes the access key and its sealed secret, without an event."""
     t.remove(TABLE, ("", key_id))
     sealed_keys.remove(t, secret_name(key_id))
 

@@ -79,6 +79,7 @@ def bucket_named(state: State, name: str) -> Bucket | None:
 
 
 def put_bucket(t: Transition, command: PutBucket) -> ApplyResult:
+    """Updates the bucket, or creates it with its data key if the name is free and limits allow."""
     metadata, spec = command.metadata, with_defaults(command.spec)
     before = t.state.table(Bucket).get((metadata.namespace, metadata.name))
     expect_revision(before, command.expected_revision, resource=f"bucket {metadata.namespace}/{metadata.name}")
@@ -127,6 +128,7 @@ def _permit(t: Transition, command: ConfigureBucket) -> ApplyResult:
 
 
 def _update(t: Transition, before: Bucket, metadata: Metadata, spec: BucketSpec) -> ApplyResult:
+    """Stores the bucket's new metadata and spec, and refuses to switch versioning off."""
     if (before.metadata, before.spec) == (metadata, spec):
         return t.accepted("unchanged", revision=before.revision)
     if before.spec.versioning and not spec.versioning:
@@ -141,6 +143,7 @@ def _update(t: Transition, before: Bucket, metadata: Metadata, spec: BucketSpec)
 
 
 def delete_bucket(t: Transition, command: DeleteBucket) -> ApplyResult:
+    """Deletes a bucket that no workload uses, which must be empty unless its objects are destroyed."""
     namespace, name = command.namespace, command.name
     bucket = _existing(t.state, namespace, name, command.uid)
     if users := _workloads_using(t.state, namespace, name):
@@ -175,6 +178,7 @@ def _remove(t: Transition, bucket: Bucket) -> None:
 
 
 def _existing(state: State, namespace: str, name: str, uid: int) -> Bucket:
+    """Returns the bucket, or raises NotFound if it is missing or has another uid; 0 matches any uid."""
     bucket = state.table(Bucket).get((namespace, name))
     if bucket is None or uid not in (0, bucket.uid):
         raise keys.bucket_not_found(namespace, name)

@@ -61,6 +61,7 @@ def set_ledger(t: Transition, ledger: ObjectLedger) -> None:
 
 
 def horizon_of(state: State) -> int:
+    """Returns the ledger's horizon for garbage collection."""
     return ledger_of(state).horizon
 
 
@@ -81,10 +82,12 @@ def usage_key(bucket_uid: int) -> Key:
 
 
 def usage_of(state: State, bucket: Bucket) -> BucketUsage:
+    """Returns the bucket's usage record, or zeros if it has none."""
     return state.table(BucketUsage).get(usage_key(bucket.uid)) or BucketUsage(bucket.uid)
 
 
 def inline_bytes_of(state: State) -> int:
+    """Returns the bytes that are stored inline in the metadata, summed over all buckets."""
     return sum(usage.inline_bytes for usage in state.table(BucketUsage).values())
 
 

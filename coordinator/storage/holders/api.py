@@ -38,6 +38,7 @@ class Storage(BaseHandlers):
     async def ConnectStorage(
         self, stream: GrpcMessageStream[pb.ConnectStorageResponse, pb.ConnectStorageRequest], context: Any
     ) -> None:
+        """Serves the calling node's storage session until it ends, and signs its certificates."""
         node_id, peer = current().caller.name, _host(unquote(context.peer()).partition(":")[2])
         await sessions_of(self._backend).serve(node_id, stream, lambda request: self._certify(node_id, peer, request))
 

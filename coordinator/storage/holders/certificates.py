@@ -40,6 +40,7 @@ def allowed_names(asked: Collection[str], *, reserved: str, coordinators: Iterab
 
 
 def _canonical(host: str) -> str:
+    """Returns a name in lower case without a final dot, or an address in its standard, unmapped form."""
     address = parse_address(host)
     return host.lower().rstrip(".") if address is None else str(getattr(address, "ipv4_mapped", None) or address)
 

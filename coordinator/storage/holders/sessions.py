@@ -68,6 +68,7 @@ class StorageSessions(LeaderLoop):
         self._active = asyncio.Event()
 
     async def run(self) -> None:
+        """Spawns the publishing task, which outlives terms of leadership, and then runs the loop."""
         self.spawn(self._publish(), ends_with_term=False)
         await super().run()
 

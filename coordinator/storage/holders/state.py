@@ -47,6 +47,7 @@ TABLE: Final = Table(
 
 
 def report_storage_node(t: Transition, command: ReportStorageNode) -> ApplyResult:
+    """Stores the node's storage report, and emits a warning if its disk was replaced."""
     node_id = command.node.node_id
     if node_id not in t.state.nodes:
         raise NotFound(f"node {node_id} does not exist", reason="NodeUnknown")
@@ -77,6 +78,7 @@ def mark_storage_node(t: Transition, command: MarkStorageNode) -> ApplyResult:
 
 
 def remove_storage_node(t: Transition, command: RemoveStorageNode) -> ApplyResult:
+    """Deletes the node's storage record, unless it has changed since the command was decided."""
     _unchanged(t, command)
     t.remove(TABLE, ("", command.node_id))
     return t.accepted("deleted")

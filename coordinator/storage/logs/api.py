@@ -75,6 +75,7 @@ class Logs(BaseHandlers):
         return pb.GetLogArchiveResponse(archive=_described(self._backend))
 
     async def SetLogArchive(self, request: pb.SetLogArchiveRequest, context: object) -> pb.SetLogArchiveResponse:
+        """Validates retention and quota, and writes the archive's bucket with them, enabled or disabled."""
         backend = self._backend
         if request.retention_ms and not _HOUR_MS <= request.retention_ms <= RETENTION_MS_MAX:
             raise InvalidArgument("the retention must be from 1h to 3650d", reason="BadLogArchive")
@@ -108,6 +109,7 @@ class Logs(BaseHandlers):
         return sealing.put_bucket(state, Envelope.of(self._backend.keyring), metadata, spec, bucket.revision)
 
     async def AppendLogs(self, request: pb.AppendLogsRequest, context: object) -> pb.AppendLogsResponse:
+        """Appends the blocks that are accepted from the calling node to the archive, which must be enabled."""
         backend = self._backend
         size_bytes, count = (
             sum(len(block.data) for block in request.blocks),

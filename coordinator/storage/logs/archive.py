@@ -65,6 +65,7 @@ class Archive:
         return await self._store.tables.read(query)
 
     async def read(self, segment: Segment, *, share: str = SHARE) -> list[Line]:
+        """Fetches, decrypts and unpacks the segment, and returns its lines."""
         if segment.format > segments.FORMAT:
             raise FailedPrecondition(
                 f"a segment has format {segment.format}, which needs a newer coordinator; upgrade it",
@@ -105,6 +106,8 @@ class Archive:
         await _all(self._put(segments.RECENT, piece, inline=True) for piece in pieces)
 
     async def delete(self, keys: Sequence[str]) -> None:
+        """Removes the latest version of each key from the archive's bucket, in batches."""
+
         def decide(key: bytes, draft: ObjectEdits) -> None:
             """Removes the key's latest version in the draft."""
             if (latest := draft.history(key).latest()) is not None:  # also with versioning, which would keep it
@@ -130,6 +133,7 @@ class Archive:
         return key
 
     async def _commit(self, bucket: Bucket, key: bytes, decide: Callable[[ObjectEdits], Message | None]) -> None:
+        """Commits one write to the key, whose edits `decide` makes on a draft."""
         request = secrets.token_bytes(16)  # it also tells apart the data of the objects in one entry
         await self._committer.commit(Write(partial(_bucket, uid=bucket.uid), [key], decide, request))
 

@@ -62,6 +62,7 @@ class Block(NamedTuple):
         return len(self.data) + self.line_count * segments.LINE_OVERHEAD_BYTES
 
     def lines(self) -> Iterator[Line]:
+        """Yields each complete line of the data, truncated, with the position at which it ends."""
         position = self.last.position - len(self.data)
         for raw in self.data.split(b"\n")[:-1]:
             position += len(raw) + 1

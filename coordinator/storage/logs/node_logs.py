@@ -69,6 +69,7 @@ class NodeLog:
 
 @functools.lru_cache(maxsize=16)
 def _time_ms(stamp: bytes) -> int:
+    """Parses an ISO timestamp to Unix time within the segments' range, or returns 0 if it is invalid."""
     try:
         return min(max(0, round(datetime.fromisoformat(stamp.decode()).timestamp() * 1000)), segments.TIME_MS_MAX)
     except (ValueError, OverflowError):

@@ -38,6 +38,7 @@ class Query:
         self._reported: set[str] = set()  # replicas, and the reasons of other gaps
 
     async def run(self, *, tail_lines: int | None, follow: bool) -> AsyncGenerator[pb.ReadLogsResponse, None]:
+        """Yields the existing lines in time order, a `caught_up` marker, and with `follow` the new lines."""
         sources = [*self._on_nodes(tail_lines), *await self._archived()]
         async with AsyncExitStack() as stack:
             for source in sources:
@@ -191,6 +192,7 @@ class Query:
         return gaps
 
     def _responses(self, lines: Sequence[Line]) -> Iterator[pb.ReadLogsResponse]:
+        """Yields the lines in responses of bounded size, with the pending gaps in the first."""
         response, size = pb.ReadLogsResponse(gaps=self._take_gaps()), 0
         for line in lines:
             response.lines.add(

@@ -66,6 +66,7 @@ class ChunkRelay:
         raise failure
 
     async def _ask(self, node_id: str, call: ChunkCall) -> ChunkAnswer:
+        """Sends one chunk call to the node over a channel, and returns its answer, checking a fetched chunk."""
         opening = session_pb2.OpenChannel(chunk_call=session_pb2.ChunkCallOpen())
         request, received = call.SerializeToString(), b""
         try:

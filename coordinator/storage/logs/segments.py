@@ -80,6 +80,7 @@ def directory_of(namespace: str, workload: str) -> str:
 
 
 def key_of(directory: str, packed: Packed, digest: str) -> str:
+    """Returns the segment's object key: the directory, its last and first time, and a short digest."""
     return f"{directory}{packed.last_ms:013}-{packed.first_ms:013}-{digest[:12]}.jsonl.zst"
 
 
@@ -92,6 +93,7 @@ def parse_key(key: str, size_bytes: int, data_id: bytes = b"") -> Segment | None
 
 
 def cut(text: str) -> str:
+    """Truncates a text that exceeds the maximum length, and ends it with an ellipsis."""
     return text if len(text) <= TEXT_MAX else text[: TEXT_MAX - 1] + "…"
 
 

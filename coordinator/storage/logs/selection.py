@@ -57,6 +57,7 @@ class Selection:
         return frozenset(record.metadata.name for record in self.records(state))
 
     def matching(self, lines: Iterable[Line], workloads: frozenset[str]) -> list[Line]:
+        """Returns the lines of these workloads that match the time range, replica, container and text."""
         return [
             line
             for line in lines
@@ -123,6 +124,7 @@ def _workload_of(replica_id: str, by_prefix: Mapping[str, str]) -> str:
 
 
 def is_running(state: State, replica_id: str) -> bool:
+    """Returns whether the replica exists and has not ended, even if it has not started yet."""
     return (replica := state.replicas.get(replica_id)) is not None and replica.status.phase not in _ENDED
 
 

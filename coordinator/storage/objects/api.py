@@ -18,6 +18,7 @@ _WRITES: Final = ("PutObject", "TagObject", "DeleteObjects", "CreateUpload", "Pu
 
 class ObjectServicer:
     def __init__(self, backend: Backend) -> None:
+        """Installs a gRPC handler for each read and write RPC of a new ObjectStore."""
         objects = ObjectStore(backend.store)
         for name in (*_READS, *_WRITES):
             setattr(self, name, _handler(getattr(objects, name)))

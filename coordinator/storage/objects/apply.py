@@ -106,6 +106,7 @@ def _refusal(state: State, index: int, change: ObjectChange, bucket: Bucket, inl
 
 
 def _row_changes(index: int, uid: int, change: ObjectChange, trash_numbers: Iterator[int]) -> Iterator[RowChange]:
+    """Yields the row deletions and insertions that apply one object change to the tables."""
     for old in change.removed_versions:
         if old.visible:
             yield DeleteRow(tables.OBJECTS, (uid, old.key))
@@ -166,6 +167,7 @@ def empty_trash(t: Transition, command: EmptyObjectTrash) -> ApplyResult:
 
 
 def purge_bucket_rows(t: Transition, command: PurgeBucketRows) -> ApplyResult:
+    """Deletes a limited number of a deleted bucket's rows from each table, and finally its usage."""
     uid, usages = command.bucket_uid, t.state.table(BucketUsage)
     if any(bucket.uid == uid for bucket in t.state.table(Bucket).values()):
         raise FailedPrecondition(f"the bucket with uid {uid} is not deleted", reason="BucketExists")
@@ -179,6 +181,7 @@ def purge_bucket_rows(t: Transition, command: PurgeBucketRows) -> ApplyResult:
 
 
 def set_expiry_time(t: Transition, command: SetExpiryTime) -> ApplyResult:
+    """Stores in the ledger the time up to which the clock is trusted for expiry."""
     set_ledger(t, replace(ledger_of(t.state), expiry_time_ms=command.time_ms))
     return t.accepted("updated")
 

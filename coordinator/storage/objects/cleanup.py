@@ -43,6 +43,7 @@ class Cleanup(LeaderLoop):
         return _PAUSE_S if await self.step() else None
 
     async def follow(self) -> None:
+        """Records a mark for later cleanup, if the ledger's window of changed keys is not empty."""
         if ledger_of(self._store.snapshot.state).window:
             self._mark()
 

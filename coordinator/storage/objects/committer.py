@@ -61,6 +61,7 @@ class Write:
     outcome: asyncio.Future[bytes] = field(default_factory=lambda: asyncio.get_running_loop().create_future())
 
     def finish(self, outcome: bytes | CloudlessError) -> None:
+        """Resolves the write's future with the response or the error, unless it is already done."""
         if self.outcome.done():
             return
         if isinstance(outcome, bytes):
@@ -97,6 +98,7 @@ class Committer:
         return await write.outcome
 
     async def _run(self) -> None:
+        """Commits rounds of the waiting writes until none is left, and fails a round's writes on an error."""
         try:
             while self._waiting:
                 writes, self._waiting = self._waiting, []

@@ -39,6 +39,7 @@ class History:
         self._complete = False
 
     def latest(self) -> StoredVersion | None:
+        """Returns the key's newest version after the edits, which may be a delete marker, or None."""
         removed = sum(rank not in self.edited for rank in self.stored)
         if removed >= self._depth and not self._complete:
             self._depth = removed + 2
@@ -49,6 +50,7 @@ class History:
         return self.edited[min(self.edited)] if self.edited else None
 
     def find(self, version_id: str) -> StoredVersion | None:
+        """Returns the version with this id after the edits, loading it if needed, or None."""
         if not self._complete and not any(version.version_id == version_id for version in self.stored.values()):
             self._learn(records.find_version(self._view, self._bucket_uid, self.key, version_id))
         return next((version for version in self.edited.values() if version.version_id == version_id), None)

@@ -58,6 +58,7 @@ def version_expired(bucket: Bucket, version: StoredVersion, time_ms: int) -> boo
 
 
 def upload_expired(bucket: Bucket, upload: StoredUpload, time_ms: int) -> bool:
+    """Returns whether an expiry rule that matches the upload's key and tags is due for it."""
     return any(
         _is_due(upload.created_ms, rule.uploads_after_ms, time_ms) and _has_tags(upload.attributes, rule)
         for rule in _rules_for(bucket, upload.key)
@@ -85,6 +86,7 @@ def expire_upload(key: bytes, upload_id: str, time_ms: int, draft: ObjectEdits) 
 
 
 def is_only_version(view: View, bucket_uid: int, key: bytes) -> bool:
+    """Returns whether the key has exactly one stored version, counting delete markers."""
     return len(records.newest_versions(view, bucket_uid, key, 2)) == 1
 
 

@@ -80,6 +80,7 @@ def attribute_bytes(attributes: ObjectAttributes) -> bytes:
 
 
 def check_listed_parts(parts: Sequence[PartRecord]) -> None:
+    """Raises if there are no parts or too many, or their numbers are not strictly ascending."""
     if not 1 <= len(parts) <= PARTS_MAX:
         raise _invalid(f"an object needs 1 to {PARTS_MAX} parts, not {len(parts)}", "MalformedXML")
     numbers = [part.number for part in parts]
@@ -123,6 +124,7 @@ def packed(blob: Blob) -> PackedBlob:
 
 
 def pack_positions(positions: Sequence[int]) -> bytes:
+    """Packs the positions as big-endian 16-bit integers."""
     return struct.pack(f">{len(positions)}H", *positions)
 
 

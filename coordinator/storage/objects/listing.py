@@ -35,6 +35,7 @@ _UPLOADS: Final = (
 
 
 def list_objects(view: View, bucket: Bucket, request: pb.ListObjectsRequest) -> pb.ListObjectsResponse:
+    """Returns one page of objects or versions and common prefixes, with the position to continue at."""
     key = request.after_key.encode()
     rank = _rank_behind(view, bucket, key, request.after_version_id) if request.versions else _RANK_MAX
     statement = _VERSIONS if request.versions else _OBJECTS
@@ -58,6 +59,7 @@ def list_objects(view: View, bucket: Bucket, request: pb.ListObjectsRequest) -> 
 
 
 def list_uploads(view: View, bucket: Bucket, request: pb.ListUploadsRequest) -> pb.ListUploadsResponse:
+    """Returns one page of incomplete uploads and common prefixes, without their headers and tags."""
     after = (request.after_key.encode(), records.id_bytes(request.after_upload_id) or END)
     entries = _entries(view, _UPLOADS, bucket.uid, request, after, b"")
     page = list(itertools.islice(entries, request.limit))

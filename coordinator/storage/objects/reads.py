@@ -27,6 +27,7 @@ SELECT e.start, e.size, e.chunk, e.stored_size, e.inline, c.position, c.name, c.
 
 
 def get_object(view: View, bucket: Bucket, key: bytes, request: pb.GetObjectRequest) -> pb.GetObjectResponse:
+    """Returns a version's metadata, with its extents and parts if requested; raises if there is none."""
     if request.version_id:
         version = records.find_version(view, bucket.uid, key, request.version_id)
     else:
@@ -47,6 +48,7 @@ def get_object(view: View, bucket: Bucket, key: bytes, request: pb.GetObjectRequ
 
 
 def list_extents(view: View, bucket: Bucket, request: pb.ListExtentsRequest) -> pb.ListExtentsResponse:
+    """Returns the extents of the data within the byte range, and raises NoSuchKey if there are none."""
     response = pb.ListExtentsResponse()
     _add_extents(response.extents, view, bucket.uid, request.data_id, request.start, request.stop, in_parts=True)
     if not response.extents:

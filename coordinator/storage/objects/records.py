@@ -59,6 +59,7 @@ def find_upload(view: View, bucket_uid: int, key: bytes, upload_id: str) -> Stor
 
 
 def existing_upload(view: View, bucket_uid: int, key: bytes, upload_id: str) -> StoredUpload:
+    """Returns the multipart upload, or raises NoSuchUpload."""
     upload = find_upload(view, bucket_uid, key, upload_id)
     if upload is None:
         raise refusal("NoSuchUpload")
@@ -66,6 +67,7 @@ def existing_upload(view: View, bucket_uid: int, key: bytes, upload_id: str) -> 
 
 
 def parts_of(view: View, bucket_uid: int, data: bytes, *, after: int = 0, limit: int = PARTS_MAX) -> list[StoredPart]:
+    """Returns up to `limit` parts of the data with numbers above `after`, in order."""
     rows = view.query(
         "SELECT data, part, size, etag, modified_ms, checksum FROM object_parts "
         "WHERE bucket = ? AND data = ? AND part > ? ORDER BY part LIMIT ?",

@@ -48,6 +48,7 @@ class ObjectStore:
         self._committer = Committer(store, inline_budget_bytes=inline_budget_bytes)
 
     async def GetObject(self, caller: Caller, request: pb.GetObjectRequest) -> pb.GetObjectResponse:
+        """Returns an object version's metadata, and its extents or parts if requested."""
         key = limits.key_bytes(request.key)
         return await self._read(caller, request, lambda view, bucket: reads.get_object(view, bucket, key, request))
 
@@ -71,6 +72,7 @@ class ObjectStore:
         return await self._read(caller, request, lambda view, bucket: reads.list_parts(view, bucket, key, request))
 
     async def PutObject(self, caller: Caller, request: pb.PutObjectRequest) -> pb.PutObjectResponse:
+        """Validates and commits the metadata of an object whose chunks are already stored."""
         limits.check_etag(request.etag)
         blob = limits.packed(request.blob)
         version = StoredVersion(
@@ -89,6 +91,7 @@ class ObjectStore:
         )
 
     async def TagObject(self, caller: Caller, request: pb.TagObjectRequest) -> pb.TagObjectResponse:
+        """Replaces the tags of an object version."""
         key = limits.key_bytes(request.key)
         limits.check_tags(request.tags)
         return await self._write(
@@ -129,6 +132,7 @@ class ObjectStore:
         )
 
     async def PutPart(self, caller: Caller, request: pb.PutPartRequest) -> pb.PutPartResponse:
+        """Validates and commits the metadata of an upload's part whose chunks are already stored."""
         key, blob = limits.key_bytes(request.key), limits.packed(request.blob)
         limits.check_range("the part number", request.number, 1, PARTS_MAX)
         limits.check_etag(request.etag)

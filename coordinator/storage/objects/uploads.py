@@ -35,6 +35,7 @@ def create_upload(draft: ObjectEdits, key: bytes, attributes: bytes) -> pb.Creat
 
 
 def put_part(draft: ObjectEdits, key: bytes, upload_id: str, part: StoredPart, blob: PackedBlob) -> pb.PutPartResponse:
+    """Adds the part and its blob to an existing upload, replacing any part with that number."""
     data = records.existing_upload(draft.view, draft.bucket.uid, key, upload_id).data
     writes.add_blob(draft, replace(blob, data=data, part=part.part))
     row = draft.view.get(tables.PARTS, (draft.bucket.uid, data, part.part))
@@ -44,6 +45,7 @@ def put_part(draft: ObjectEdits, key: bytes, upload_id: str, part: StoredPart, b
 
 
 def abort_upload(draft: ObjectEdits, key: bytes, upload_id: str) -> pb.AbortUploadResponse:
+    """Ends the upload, and moves all of its parts to the trash."""
     upload = records.existing_upload(draft.view, draft.bucket.uid, key, upload_id)
     _end(draft, upload, records.parts_of(draft.view, draft.bucket.uid, upload.data))
     draft.trash.append(PartRange(upload.data, 0, PARTS_MAX))
@@ -58,6 +60,7 @@ def complete_upload(
     checksum: bytes,
     condition: pb.WriteCondition,
 ) -> pb.CompleteUploadResponse:
+    """Turns the listed parts into a new version and trashes the others; a repeat returns that version."""
     upload = records.find_upload(draft.view, draft.bucket.uid, key, upload_id)
     if upload is None:
         version = _completed(draft, key, records.id_bytes(upload_id), listed)
@@ -132,5 +135,6 @@ def _unused(uploaded: Sequence[StoredPart], chosen: Sequence[StoredPart]) -> lis
 
 
 def _etag(parts: Sequence[StoredPart]) -> str:
+    """Returns the multipart ETag: the MD5 of the parts' MD5 digests, a hyphen and their count."""
     digests = bytes.fromhex("".join(part.etag for part in parts))
     return f"{hashlib.md5(digests, usedforsecurity=False).hexdigest()}-{len(parts)}"

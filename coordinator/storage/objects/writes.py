@@ -60,6 +60,7 @@ def _still_holds(node_id: str, ticket: int, context: BatchContext) -> bool:
 
 
 def check_condition(draft: ObjectEdits, key: bytes, condition: pb.WriteCondition) -> None:
+    """Raises PreconditionFailed or NoSuchKey if the latest version fails If-Match or If-None-Match."""
     latest = draft.history(key).latest()
     matching = ("*", latest.etag) if latest is not None and latest.visible else ()
     if condition.if_match and condition.if_match not in matching:
@@ -101,6 +102,7 @@ def delete_objects(draft: ObjectEdits, deletions: Sequence[pb.ObjectDeletion]) -
 
 
 def _delete(draft: ObjectEdits, deletion: pb.ObjectDeletion) -> pb.DeletionResult:
+    """Removes the named version or deletes the latest, and returns the result, which may be an error."""
     try:
         key = limits.key_bytes(deletion.key)
     except InvalidArgument as error:

@@ -102,6 +102,7 @@ class Repair:
     async def ResumeCollection(
         self, request: pb.ResumeCollectionRequest, context: object
     ) -> pb.ResumeCollectionResponse:
+        """Resumes garbage collection after a restore, and may unseal the snapshot repositories."""
         if request.delete_newer_snapshots and protection_of(self._backend.state).suspended is not None:
             raise FailedPrecondition(
                 "the original of this restored fabric may still use those snapshots",

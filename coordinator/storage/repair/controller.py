@@ -84,11 +84,13 @@ class RepairController(LeaderLoop):
         self._repair = None
 
     def on_error(self, error: CloudlessError) -> None:
+        """Logs the error as a warning, unless it is a conflict or repeats the last one."""
         if error.message != self._last_cause and not isinstance(error, Conflict):
             log.warning("repair.step_failed", reason=error.reason, cause=error.message)
         self._last_cause = error.message
 
     def on_bug(self, error: Exception) -> float:
+        """Logs the unexpected error, drops the term's repair state, and returns the seconds to wait."""
         log.error("repair.failed", exc_info=error)
         self._repair = None
         return _RETRY_S_MIN * 6
@@ -168,6 +170,7 @@ class _RepairTerm:
         return basis != self._basis or self._worked or written
 
     def _survey_due(self, basis: bytes) -> bool:
+        """Returns whether a new survey is due, given the changes since the last one and the time rested."""
         rested_s = self._now_s() - self._surveyed_s
         only_writes = basis[:-INDEX_BYTES] == self._basis[:-INDEX_BYTES]
         if not only_writes or (self._worked and not self._queue):
@@ -296,6 +299,7 @@ class _NewBatches:
 
 
 def _task(chunk: Chunk, node_id: str, position: int, *, urgent: bool) -> RepairTask:
+    """Builds the task that makes a copy or shard of the chunk on the node, with a shard's known name."""
     # Any shard of this position may be on the node, or in its trash, under the name that it has elsewhere.
     known = sorted((copy.node_id != node_id, copy.name) for copy in chunk.copies if copy.position == position)
     name = b"" if position < 0 or not known else known[0][1]

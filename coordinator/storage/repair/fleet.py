@@ -105,6 +105,7 @@ class Fleet:
 
 
 def fleet_of(state: State, config: RepairConfig, now_ms: int) -> Fleet:
+    """Returns each holder's availability, the buckets' redundancy, and whether repair is paused."""
     present = holders(state)
     records = {node_id: storage_node(state, node_id) for node_id in present}
     since = {node_id: record.offline_since_ms for node_id, record in records.items() if record and not record.online}

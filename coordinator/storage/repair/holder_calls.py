@@ -69,6 +69,7 @@ class HolderCalls:
         return response
 
     async def finish_repair(self, node_id: str, request: pb.FinishRepairRequest) -> pb.FinishRepairResponse:
+        """Proposes the results of the node's repair batch, and ignores a report on another batch."""
         _check_names([name for name in request.names if name])
         await self._store.read_barrier()
         batch = batch_of(self._store.snapshot.state, node_id)

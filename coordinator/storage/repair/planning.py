@@ -146,6 +146,8 @@ def plan(
 
 class _Rows:
     def __init__(self, copies: Sequence[Copy], fleet: Fleet) -> None:
+        """Groups a chunk's valid copies by whether their holder is online, briefly away or staying."""
+
         def where(condition: Callable[[Member], bool]) -> list[Copy]:
             """Returns the valid copies whose holder meets the condition."""
             return [copy for copy in self.valid if condition(fleet.members[copy.node_id])]

@@ -68,6 +68,7 @@ def held_names(view: View, node_id: str, first: bytes, last: bytes, *, disk_inde
 
 
 def all_held_names(view: View, node_id: str, prefix: int, *, disk_index: int) -> Iterator[bytes]:
+    """Yields the names of all chunks with this prefix that the rows place on the node's disk."""
     first, last = prefix_range(prefix)
     while names := held_names(view, node_id, first, last, disk_index=disk_index, limit=PAGE_ROWS):
         yield from names

@@ -87,4 +87,5 @@ def batch_of(state: State, node_id: str) -> RepairBatch | None:
 
 
 def health_of(state: State) -> StorageHealth:
+    """Returns the last survey's health record, or an empty default."""
     return state.table(StorageHealth).get(HEALTH.key(_NO_HEALTH), _NO_HEALTH)

@@ -116,6 +116,7 @@ def finish_repair(t: Transition, command: FinishRepair) -> ApplyResult:
 
 
 def drop_copies(t: Transition, command: DropCopies) -> ApplyResult:
+    """Removes the copies' rows and notes garbage, unless other copies were dropped since the decision."""
     if maintenance_of(t.state).dropped > command.seen:
         # Two decisions on the same rows could each drop the copies that the other one keeps.
         raise Conflict("other copies were removed since these were chosen", reason="CopiesChanged")
@@ -125,6 +126,7 @@ def drop_copies(t: Transition, command: DropCopies) -> ApplyResult:
 
 
 def correct_copies(t: Transition, command: CorrectCopies) -> ApplyResult:
+    """Removes the rows of lost copies, adds those of found ones, and records the correction."""
     _remove(t, command.lost, command.seen)
     _add(t, command.found, ticket=command.seen, verified_ms=0)
     before = maintenance_of(t.state)
@@ -165,6 +167,7 @@ def request_maintenance(t: Transition, command: RequestMaintenance) -> ApplyResu
 
 
 def record_scrub(t: Transition, command: RecordScrub) -> ApplyResult:
+    """Replaces the node's scrub result, drops those of removed nodes, and warns of damaged chunks."""
     result, before = replace(command.result, finished_at_ms=t.now_ms), maintenance_of(t.state)
     others = [scrub for scrub in before.scrubs if scrub.node_id != result.node_id and scrub.node_id in t.state.nodes]
     t.put(MAINTENANCE, replace(before, scrubs=tuple(sorted([*others, result], key=lambda scrub: scrub.node_id))))
@@ -175,6 +178,7 @@ def record_scrub(t: Transition, command: RecordScrub) -> ApplyResult:
 
 
 def record_storage_health(t: Transition, command: RecordStorageHealth) -> ApplyResult:
+    """Stores the survey's result, and emits an error for each bucket that has lost more chunks."""
     known = {bucket.uid: bucket.lost for bucket in health_of(t.state).buckets}
     for bucket in command.health.buckets:
         if bucket.lost > known.get(bucket.uid, 0):

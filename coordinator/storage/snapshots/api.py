@@ -37,6 +37,7 @@ class BucketSnapshots:
     async def RequestBucketSnapshot(
         self, request: pb.RequestBucketSnapshotRequest, context: object
     ) -> pb.RequestBucketSnapshotResponse:
+        """Marks a snapshot of the bucket as requested, without waiting for it; raises if none can be taken."""
         namespace, name = namespace_or_default(request.namespace), request.name[:80]
 
         def prepare(state: State) -> Command:
@@ -57,6 +58,7 @@ class BucketSnapshots:
     async def BeginBucketSnapshot(
         self, request: pb.BeginBucketSnapshotRequest, context: object
     ) -> pb.BeginBucketSnapshotResponse:
+        """Records the start of a due snapshot on the calling node, and returns its repository and retention."""
         backend, node_id = self._backend, current().caller.name
         await backend.store.read_barrier()
         state, index, now_ms = backend.state, backend.store.snapshot.index, backend.store.now_ms()

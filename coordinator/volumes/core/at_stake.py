@@ -96,6 +96,7 @@ def ended(before: State, after: State) -> list[Replica]:
 
 
 def has_started(replica: Replica) -> bool:
+    """Returns whether the replica has reported containers and is not stopping."""
     return bool(replica.status.containers) and not replica.stopping
 
 

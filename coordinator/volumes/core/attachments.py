@@ -69,6 +69,7 @@ def attach(t: Transition, replica: Replica, spec: WorkloadSpec, node_id: str) ->
 
 
 def _from_template(t: Transition, metadata: Metadata, template: VolumeTemplate) -> PersistentVolume:
+    """Returns a new pending volume with the template's size and protection, without storing it."""
     spec = VolumeSpec(template.size_bytes, protection=template.protection)
     return PersistentVolume(
         metadata, spec, created_at_ms=t.now_ms, updated_at_ms=t.now_ms, status=table.pending_status(spec)

@@ -71,4 +71,5 @@ def check_of(state: State, volume: PersistentVolume) -> SnapshotCheck | None:
 
 
 def is_damaged(repository: VolumeRepository) -> bool:
+    """Returns whether the repository's restore check is marked as having found damage."""
     return repository.check is not None and repository.check.damaged

@@ -59,6 +59,7 @@ TABLE: Final = Table(
 
 
 def generation_of(state: State, node_id: str) -> NodeGeneration:
+    """Returns the node's stored generation, or an empty one if none is stored."""
     return state.table(NodeGeneration).get(("", node_id)) or NodeGeneration(node_id)
 
 

@@ -77,6 +77,7 @@ def is_unfilled(volume: PersistentVolume) -> bool:
 
 
 def takes_snapshots(node: Node) -> bool:
+    """Returns whether the node's agent reports the snapshot feature."""
     return node.device.has_feature(FEATURE)
 
 
@@ -91,6 +92,7 @@ def may_be_thin(state: State, node: Node, namespace: str) -> bool:
 
 
 def lent_bytes(node: Node) -> int:
+    """Returns the bytes that the node's owner lends for volumes, or 0 without reported terms."""
     return 0 if node.device.owner is None else node.device.owner.volume_bytes
 
 
@@ -147,6 +149,7 @@ def growth_room_bytes(state: State, volume: PersistentVolume) -> int:
 
 
 def has_volumes(spec: WorkloadSpec) -> bool:
+    """Returns whether the workload declares any persistent volume."""
     return any(volume.persistent is not None for volume in spec.volumes)
 
 

@@ -24,10 +24,12 @@ _NAMED_MAX: Final = 5
 
 
 def is_located(spec: VolumeSpec) -> bool:
+    """Returns whether the spec names a directory, a share or another disk."""
     return bool(spec.directory or spec.share or spec.disk)
 
 
 def roams(spec: VolumeSpec) -> bool:
+    """Returns whether the volume is a network share that is not pinned to a node."""
     return spec.share is not None and not spec.node
 
 
@@ -148,6 +150,7 @@ def require_same_files(volume: PersistentVolume, earlier: VolumeSpec) -> None:
 
 
 def creating_command(metadata: Metadata, spec: VolumeSpec) -> str:
+    """Returns the `cloudlessctl volume create` command line for this directory, share or disk."""
     words = ["cloudlessctl", "volume", "create", metadata.name, "-n", metadata.namespace]
     words += ["--node", spec.node or "NODE"] if not roams(spec) else []
     if (share := spec.share) is not None:

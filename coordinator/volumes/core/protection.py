@@ -85,6 +85,7 @@ _UNDECIDED: Final = FabricProtection()
 
 
 def protection_of(state: State) -> FabricProtection:
+    """Returns the fabric's stored default protection, or an undecided one if none is stored."""
     return state.table(FabricProtection).get(PROTECTION.key(_UNDECIDED), _UNDECIDED)
 
 
@@ -110,4 +111,5 @@ def has_default_standby(state: State, volume: PersistentVolume) -> bool:
 
 
 def wants_standby(state: State, volume: PersistentVolume) -> bool:
+    """Returns whether the volume's spec asks for a standby, or the default protection covers it."""
     return volume.spec.standby is not None or is_covered(state, volume)

@@ -32,6 +32,7 @@ _UID: Final = re.compile(r"[0-9a-f]{32}")
 
 
 def is_well_formed(seen: VolumeObservation) -> bool:
+    """Returns whether the observation has a valid uid, a presence, and sizes and an epoch in range."""
     return (
         _UID.fullmatch(seen.uid) is not None
         and seen.presence is not None
@@ -142,6 +143,7 @@ def _more_bytes(volume: PersistentVolume, seen: VolumeObservation) -> int:
 
 
 def _changes_status(volume: PersistentVolume, seen: VolumeObservation) -> bool:
+    """Returns whether the observation would change the volume's status, apart from its used bytes."""
     status = volume.status
     match seen.presence:
         case VolumePresence.DELETED:

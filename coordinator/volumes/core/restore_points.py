@@ -64,6 +64,7 @@ def is_whole(state: State, point: RestorePoint) -> bool:
 
 @remembered
 def _by_snapshot(points: Map[Key, RestorePoint]) -> Mapping[Key, tuple[RestorePoint, ...]]:
+    """Indexes the restore points by the (namespace, name) of each snapshot that they include."""
     ordered = (point for listed in by_app(points).values() for point in listed)
     return grouped(((point.metadata.namespace, part.snapshot), point) for point in ordered for part in point.volumes)
 

@@ -31,6 +31,7 @@ SCHEDULES: Final = Table(kind="snapshotschedule", record=SnapshotSchedule, field
 
 @remembered
 def _by_namespace(schedules: Map[Key, SnapshotSchedule]) -> Mapping[str, tuple[SnapshotSchedule, ...]]:
+    """Groups the schedules by namespace, with those for an app first and then by name."""
     ordered = sorted(schedules.values(), key=lambda schedule: (not schedule.spec.app, schedule.metadata.name))
     return grouped((schedule.metadata.namespace, schedule) for schedule in ordered)
 

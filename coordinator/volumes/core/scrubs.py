@@ -15,6 +15,7 @@ from cloudless.resources.volumesnapshot.model import VolumeSnapshot
 
 
 def takes_scrubs(state: State, node: Node | None) -> bool:
+    """Returns whether the node exists and can scrub, and the fabric's schema level allows scrubs."""
     return node is not None and versions.level(state) >= REVISIONS_SCHEMA and node.device.has_feature(SCRUB_FEATURE)
 
 

@@ -33,6 +33,7 @@ _NO_REPOSITORY: Final = VolumeRepository()
 
 @remembered
 def _by_volume(snapshots: Map[Key, VolumeSnapshot]) -> Mapping[Key, tuple[VolumeSnapshot, ...]]:
+    """Groups the snapshots by (namespace, volume name), in order of id and creation time."""
     ordered = sorted(snapshots.values(), key=lambda s: (s.status.id, s.created_at_ms, s.metadata.name))
     return grouped(((snapshot.metadata.namespace, snapshot.spec.volume), snapshot) for snapshot in ordered)
 
@@ -44,6 +45,7 @@ def snapshots_of(state: State, namespace: str, volume: str) -> tuple[VolumeSnaps
 
 @remembered
 def _by_repository(snapshots: Map[Key, VolumeSnapshot]) -> Mapping[str, tuple[VolumeSnapshot, ...]]:
+    """Groups the capturing and ready snapshots by the name of their repository."""
     ordered = (snapshot for listed in _by_volume(snapshots).values() for snapshot in listed)
     stored = (SnapshotPhase.CAPTURING, SnapshotPhase.READY)
     return grouped((snapshot.status.repository, snapshot) for snapshot in ordered if snapshot.status.phase in stored)
@@ -145,6 +147,7 @@ def _is_at_hand(state: State, snapshot: VolumeSnapshot) -> bool:
 
 
 def history_of(volume: PersistentVolume) -> str:
+    """Returns the id of the volume's data history, which defaults to its uid."""
     return volume.status.history or volume.status.uid
 
 

@@ -24,14 +24,17 @@ from cloudless.resources.volume.transfer import VolumeFill
 
 
 def takes_sync(node: Node) -> bool:
+    """Returns whether the node's agent reports the feature for node-to-node volume copies."""
     return node.device.has_feature(SYNC_FEATURE)
 
 
 def sync_of(copy: PersistentVolume) -> VolumeSync:
+    """Returns the copy's sync status, or an empty one if it has none."""
     return copy.status.sync or VolumeSync()
 
 
 def round_of(copy: PersistentVolume) -> VolumeFill:
+    """Returns the copy's fill status, which describes its latest round, or an empty one."""
     return copy.status.fill or VolumeFill()
 
 
@@ -58,6 +61,7 @@ def synced_copies(state: State, key: Key) -> tuple[PersistentVolume, ...]:
 
 
 def standbys_of(state: State, volume: PersistentVolume) -> list[PersistentVolume]:
+    """Returns the standbys of this volume, without those of an earlier volume of the same name."""
     copies = synced_copies(state, (volume.metadata.namespace, volume.metadata.name))
     return [copy for copy in copies if is_standby(copy) and sync_of(copy).standby_for == volume.created_at_ms]
 

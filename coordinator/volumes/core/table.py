@@ -70,6 +70,7 @@ TABLE: Final = Table(
 
 
 def pending_status(spec: VolumeSpec) -> VolumeStatus:
+    """Returns a Pending status with the spec's or the initial size, or size 0 for an external volume."""
     return VolumeStatus(VolumePhase.PENDING, size_bytes=0 if is_external(spec) else spec.size_bytes or INITIAL_BYTES)
 
 
@@ -143,6 +144,7 @@ def remove(t: Transition, volume: PersistentVolume) -> None:
 
 
 def emit(t: Transition, volume: PersistentVolume, word: str, text: str, severity: Severity = Severity.INFO) -> None:
+    """Emits the event `volume.WORD` about the volume, with its node if it has one."""
     namespace, name = TABLE.key(volume)
     metadata = {"node": volume.status.node_id} if volume.status.node_id else None
     t.emit(

@@ -46,6 +46,7 @@ class BoundTask(NamedTuple):
 
 
 def tasks_of(state: State, node_id: str) -> list[BoundTask]:
+    """Returns the node's volume tasks, withheld ones too, with their keys; none if it cannot snapshot."""
     node = state.nodes.get(node_id)
     if node is None or not takes_snapshots(node):
         return []
@@ -156,6 +157,7 @@ def _ref(snapshot: VolumeSnapshot) -> SnapshotRef:
 
 @remembered
 def _by_pruner(repositories: Map[Key, VolumeRepository]) -> Mapping[str, tuple[VolumeRepository, ...]]:
+    """Groups the repositories by the node that prunes them, leaving out those without one."""
     return grouped(
         (repository.pruner, repository) for _, repository in sorted(repositories.items()) if repository.pruner
     )

@@ -59,6 +59,7 @@ def failures_of(volume: PersistentVolume, kind: TransferKind) -> int:
 
 
 def leaves_on_drain(volume: PersistentVolume) -> bool:
+    """Returns whether a drain moves the volume: it is ready, not external, deleting or set to stay."""
     stays = volume.spec.on_drain == STAY or is_external(volume.spec)
     return volume.status.phase is VolumePhase.READY and not volume.deleting and not stays
 
@@ -101,10 +102,12 @@ def with_volume_lease(state: State, replica: Replica, spec: WorkloadSpec) -> Wor
 
 
 def fails_over(state: State, replica: Replica) -> bool:
+    """Returns whether any volume attached to the replica has a failover lease."""
     return bool(replica.volumes) and any(map(lease_ms, _attached(state, replica)))
 
 
 def _attached(state: State, replica: Replica) -> Iterator[PersistentVolume]:
+    """Yields the replica's volumes that still exist with the uid that it was attached to."""
     for held in replica.volumes:
         volume = state.table(PersistentVolume).get((replica.namespace, held.volume))
         if volume is not None and volume.status.uid == held.uid:

@@ -123,6 +123,7 @@ def _group(state: State, record: WorkloadRecord) -> list[WorkloadRecord]:
 
 
 def _others(state: State, namespace: str, name: str) -> Iterable[WorkloadRecord]:
+    """Yields the namespace's other workloads that count as writers, leaving out the named one."""
     return (
         record for key, record in state.workloads.items() if key[0] == namespace and key[1] != name and _counts(record)
     )

@@ -18,6 +18,7 @@ from cloudless.resources.volume.model import is_external
 
 class Generations(BaseHandlers):
     async def AcceptOlderNode(self, request: pb.AcceptOlderNodeRequest, context: object) -> pb.AcceptOlderNodeResponse:
+        """Accepts a node's older disk, unless the node is connected, and returns its affected volumes."""
         backend = self._backend
         refuse_violations(validate_name(required(request.id, "id"), "id"))
         await backend.store.read_barrier()

@@ -52,6 +52,7 @@ def record_generation(t: Transition, command: RecordGeneration) -> ApplyResult:
 
 
 def accept_older_state(t: Transition, command: AcceptOlderState) -> ApplyResult:
+    """Accepts the older state of the command's node or, if it names none, of its volume."""
     if command.node_id:
         _accept_node(t, generation_of(t.state, t.node(command.node_id).id))
     else:

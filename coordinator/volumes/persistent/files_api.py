@@ -65,6 +65,7 @@ class VolumeFiles(BaseHandlers):
     async def CompareVolumeFiles(
         self, request: pb.CompareVolumeFilesRequest, context: object
     ) -> pb.CompareVolumeFilesResponse:
+        """Has the volume's node compare the files; the answer is empty if it is missing or has no copies."""
         volume = self._backend.state.table(PersistentVolume).get(
             (namespace_or_default(request.namespace), request.name)
         )

@@ -45,6 +45,7 @@ class PutVolume(Command):
 
 
 def put_volume(t: Transition, command: PutVolume) -> ApplyResult:
+    """Creates or updates a volume, and binds an unbound one to the node that its spec names."""
     metadata, spec, volumes = command.metadata, command.spec, t.state.table(PersistentVolume)
     resource = f"volume {metadata.namespace}/{metadata.name}"
     before = volumes.get((metadata.namespace, metadata.name))
@@ -135,6 +136,7 @@ def _updated(t: Transition, volume: PersistentVolume, earlier: VolumeSpec, resou
 
 
 def _check_space(t: Transition, node_id: str, size_bytes: int, resource: str) -> None:
+    """Raises NotFound for an unknown node, or FailedPrecondition if too little lent space is free."""
     node = t.state.nodes.get(node_id)
     if node is None:
         raise NotFound(
@@ -151,6 +153,7 @@ def _check_space(t: Transition, node_id: str, size_bytes: int, resource: str) ->
 
 
 def delete_volume(t: Transition, command: DeleteVolume) -> ApplyResult:
+    """Marks an unused volume for deletion by its node, or removes it at once if it needs no node."""
     resource = f"volume {command.namespace}/{command.name}"
     volume = t.state.table(PersistentVolume).get((command.namespace, command.name))
     if volume is None:

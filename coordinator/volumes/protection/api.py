@@ -14,6 +14,7 @@ from cloudless.coordinator.volumes.protection.unmanaged_api import UnmanagedData
 
 class Protection(UnmanagedData):
     async def GetProtection(self, request: pb.GetProtectionRequest, context: object) -> pb.GetProtectionResponse:
+        """Returns whether the fabric's default protection is on, or leaves that unset if undecided."""
         copies = protection_of(self._backend.state).copies
         return pb.GetProtectionResponse() if copies is None else pb.GetProtectionResponse(copies=copies)
 

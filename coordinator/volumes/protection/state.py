@@ -19,6 +19,7 @@ class SetDefaultProtection(Command):
 
 
 def set_default_protection(t: Transition, command: SetDefaultProtection) -> ApplyResult:
+    """Turns the fabric's default protection on or off, and emits an event if that changes it."""
     before = protection_of(t.state)
     if before.copies == command.copies:
         return t.accepted("unchanged", revision=before.revision)

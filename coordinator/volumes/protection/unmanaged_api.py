@@ -29,6 +29,7 @@ class UnmanagedData(BaseHandlers):
     async def ListUnmanagedData(
         self, request: pb.ListUnmanagedDataRequest, context: object
     ) -> pb.ListUnmanagedDataResponse:
+        """Returns the host paths, and on request the directories found by nodes, that the caller may see."""
         state, caller = self._backend.state, current().caller
         found = await asyncio.to_thread(lambda: list(unmanaged.host_paths(state)))
         if request.ask_nodes:

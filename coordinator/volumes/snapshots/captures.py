@@ -62,6 +62,7 @@ _YEAR_9000_MS: Final = 221_845_392_000_000
 
 
 def put_snapshot(t: Transition, command: c.PutVolumeSnapshot) -> ApplyResult:
+    """Creates a pending manual snapshot within the limits, or updates an existing one's metadata."""
     metadata, spec = command.metadata, command.spec
     resource = f"volume snapshot {metadata.namespace}/{metadata.name}"
     before = t.state.table(VolumeSnapshot).get((metadata.namespace, metadata.name))
@@ -142,6 +143,7 @@ def failed_schedule(state: State, volume: PersistentVolume) -> VolumeSnapshot | 
 
 
 def begin_snapshot(t: Transition, command: c.BeginVolumeSnapshot) -> ApplyResult:
+    """Starts the capture of a pending snapshot, and changes nothing if there is an obstacle."""
     snapshot = t.state.table(VolumeSnapshot).get((command.namespace, command.name))
     if snapshot is None or snapshot.status.phase is not SnapshotPhase.PENDING:
         return t.accepted("unchanged")
@@ -152,6 +154,7 @@ def begin_snapshot(t: Transition, command: c.BeginVolumeSnapshot) -> ApplyResult
 
 
 def fail_snapshot(t: Transition, command: c.FailVolumeSnapshot) -> ApplyResult:
+    """Marks the snapshot as failed if it is still in the capture that the command names."""
     snapshot = t.state.table(VolumeSnapshot).get((command.namespace, command.name))
     if snapshot is None or (snapshot.status.phase, snapshot.status.id) != (SnapshotPhase.CAPTURING, command.id):
         return t.accepted("unchanged")

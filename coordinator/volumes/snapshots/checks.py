@@ -65,6 +65,7 @@ def plan_check(state: State, volume: PersistentVolume, deadlines: Deadlines) -> 
 
 
 def begin_check(t: Transition, command: BeginSnapshotCheck) -> ApplyResult:
+    """Starts a restore check of the snapshot, if it exists and a check can begin."""
     snapshot = t.state.table(VolumeSnapshot).get((command.namespace, command.snapshot))
     has_begun = snapshot is not None and begin(t, snapshot, urgent=command.urgent)
     return t.accepted("updated" if has_begun else "unchanged")
@@ -89,6 +90,7 @@ def begin(t: Transition, snapshot: VolumeSnapshot, *, urgent: bool) -> bool:
 
 
 def record_check(t: Transition, repository: VolumeRepository, status: VolumeTaskStatus, cause: str) -> None:
+    """Stores a finished restore check's result and emits its warnings; ignores a running one."""
     assert repository.check is not None, "a check task has a check"
     if status.state is VolumeTaskState.RUNNING:
         return

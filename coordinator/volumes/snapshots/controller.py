@@ -38,6 +38,7 @@ _PLANNERS = {_SNAPSHOTS: plan_snapshots, _STANDBYS: plan_standbys, _REPOSITORY: 
 
 
 def reconcile(state: State, subject: Subject, *, index: int, now_ms: int, clock_stability: ClockStability) -> Plan:
+    """Returns the planned commands and next deadline for a subject; none while the schema is too old."""
     if schema_of_all(state) < TRANSFER_SCHEMA:
         return Plan()
     deadlines = Deadlines(now_ms, clock_stability)
@@ -49,6 +50,7 @@ def reconcile(state: State, subject: Subject, *, index: int, now_ms: int, clock_
 
 
 def all_subjects(state: State) -> list[Subject]:
+    """Returns the sorted subjects to reconcile, for all volumes, snapshots and repositories."""
     found = {subject for key in state.table(PersistentVolume) for subject in _of_volume(state, key)}
     found.update((_SNAPSHOTS, key[0], snapshot.spec.volume) for key, snapshot in state.table(VolumeSnapshot).items())
     found.update((_REPOSITORY, *key) for key in state.table(VolumeRepository))
@@ -121,6 +123,7 @@ def _with_standby_problem(volumes: Map[Key, PersistentVolume]) -> list[Key]:
 
 @remembered
 def _in_transfer(volumes: Map[Key, PersistentVolume]) -> list[Key]:
+    """Returns the keys of the volumes that have a transfer or are copies other than standbys."""
     return [
         key
         for key, volume in volumes.items()

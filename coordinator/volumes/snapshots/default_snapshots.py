@@ -125,6 +125,7 @@ def daily(state: State, volume: PersistentVolume, ready: Sequence[VolumeSnapshot
 
 
 def kept_days(state: State, volume: PersistentVolume) -> int:
+    """Returns the days that default snapshots are kept: the off-site target's, or else the default."""
     target = offsite_for(state, volume) or protection_of(state).suspended
     return (target.keep_days or KEEP_DAYS) if target else DEFAULT_DAYS
 

@@ -76,6 +76,7 @@ class SnapshotFiles(BaseHandlers):
         return await self.list(request)
 
     async def list(self, request: pb.ListSnapshotFilesRequest) -> pb.ListSnapshotFilesResponse:
+        """Has a node list one page of the snapshot's files; raises Internal if its answer is invalid."""
         page = b""
         try:
             async with aclosing(self._read(request, pb.SnapshotFilesOpen(list=request))) as pieces:

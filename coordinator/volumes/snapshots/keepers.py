@@ -60,6 +60,7 @@ class SetRepositoryKeepers(Command):
 
 
 def set_keepers(t: Transition, command: SetRepositoryKeepers) -> ApplyResult:
+    """Replaces the repository's keeper nodes, unless it is missing or either list is empty."""
     repository = t.state.table(VolumeRepository).get((command.namespace, command.name))
     if repository is None or not repository.keepers or not command.keepers:
         return t.accepted("unchanged")
@@ -68,6 +69,7 @@ def set_keepers(t: Transition, command: SetRepositoryKeepers) -> ApplyResult:
 
 
 def has_room(state: State, holder: Holder, limit: Limit, more_bytes: int = 0) -> bool:
+    """Returns whether the holder stays within its disk margin and usage limit with the added bytes."""
     room_bytes = disk_room_bytes(state.nodes[holder.node_id])
     if room_bytes is not None and room_bytes - more_bytes < limit.margin_bytes:
         return False

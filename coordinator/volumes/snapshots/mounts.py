@@ -49,6 +49,7 @@ def _source(state: State, namespace: str, name: str) -> str:
 
 
 def title(user: WorkloadRecord) -> str:
+    """Returns "workload NAME" for a stored workload, and the bare name for one without a revision."""
     return f"workload {user.metadata.name}" if user.revision else user.metadata.name
 
 

@@ -160,6 +160,7 @@ def _has_gone_back(state: State, volume: PersistentVolume, now_ms: int) -> bool:
 
 
 def _latest_repository(state: State, volume: PersistentVolume) -> Key:
+    """Returns the key of the latest snapshot's repository, with an empty name if there is none."""
     latest = latest_snapshot(state, volume)
     return volume.metadata.namespace, latest.status.repository if latest else ""
 
@@ -190,6 +191,7 @@ def _expired(state: State, volume: PersistentVolume, deadlines: Deadlines) -> It
 def _capture_failure(
     state: State, snapshot: VolumeSnapshot, volume: PersistentVolume | None, deadlines: Deadlines
 ) -> str:
+    """Returns why the capture must fail (its volume, a lost node or a stall), or "" if it may go on."""
     status = snapshot.status
     if volume is None or volume.deleting or volume.status.uid != status.volume_uid:
         return "its volume was deleted"

@@ -82,6 +82,7 @@ def is_fenced(capture: CaptureTask | None, status: VolumeTaskStatus) -> bool:
 
 
 def progress_of(state: State, assigned: BoundTask) -> TaskProgress | None:
+    """Returns the stored progress of a capture, scrub or fill; None for a prune or without any."""
     if assigned.task.capture is not None:
         return state.table(VolumeSnapshot)[assigned.key].status.progress
     if assigned.task.scrub is not None:
@@ -91,6 +92,7 @@ def progress_of(state: State, assigned: BoundTask) -> TaskProgress | None:
 
 
 def record_task(t: Transition, command: c.RecordVolumeTask) -> ApplyResult:
+    """Validates a node's task report, and applies it and any damage according to the task's kind."""
     assigned, status = assigned_task(t.state, command.node_id, command.status.task_id), command.status
     check_status(assigned, status)
     before = t.state
@@ -262,6 +264,7 @@ def prune_repository(t: Transition, command: c.PruneVolumeRepository) -> ApplyRe
 
 
 def retry_fill(t: Transition, command: c.RetryVolumeFill) -> ApplyResult:
+    """Restarts a volume's failed fill from the same snapshot, and otherwise changes nothing."""
     volume = t.state.table(PersistentVolume).get((command.namespace, command.name))
     if volume is None or volume.status.fill is None or not volume.status.fill.failure:
         return t.accepted("unchanged")
@@ -278,6 +281,7 @@ def _remove(t: Transition, repository: VolumeRepository) -> None:
 
 
 def _progress(t: Transition, assigned: BoundTask, status: VolumeTaskStatus) -> TaskProgress:
+    """Returns the reported progress, keeping the earlier time of advance if nothing has moved."""
     before, step = progress_of(t.state, assigned), status.step[:LABEL_MAX]
     stalled = before is not None and (before.step, before.done_bytes) == (step, status.done_bytes)
     advanced_at_ms = before.advanced_at_ms if before is not None and stalled else t.now_ms

@@ -54,6 +54,7 @@ def begin(t: Transition, volume: PersistentVolume, copy: PersistentVolume, kind:
 
 
 def repeat(t: Transition, volume: PersistentVolume, copy: PersistentVolume) -> None:
+    """Begins another round of the same kind as the copy's last, by default a consistent one."""
     begin(t, volume, copy, sync_of(copy).round or SyncRound.CONSISTENT)
 
 
@@ -79,6 +80,7 @@ def fail(t: Transition, volume: PersistentVolume, copy: PersistentVolume, why: s
 
 
 def complete(t: Transition, volume: PersistentVolume, copy: PersistentVolume, status: VolumeTaskStatus) -> None:
+    """Finishes the copy's round and clears its failures; a consistent or stopped one marks it synced."""
     sync, fill, history = sync_of(copy), round_of(copy), history_of(volume)
     if sync.round in (SyncRound.CONSISTENT, SyncRound.STOPPED):
         if is_standby(copy) and (sync.failures or sync.history != history):
@@ -95,6 +97,7 @@ def _store(t: Transition, copy: PersistentVolume, sync: VolumeSync, fill: Volume
 
 
 def advance_standby(t: Transition, command: AdvanceVolumeStandby) -> ApplyResult:
+    """Applies one step to a standby: creates it, gives up its space, notes a message or steps a round."""
     record, before = t.state.table(PersistentVolume).get((command.namespace, command.name)), t.state
     if record is None or record.deleting:
         return t.accepted("unchanged")

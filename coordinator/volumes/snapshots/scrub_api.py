@@ -34,6 +34,7 @@ class ScrubVolumeRequest:
 
 class Scrubs(BaseHandlers):
     async def ScrubVolume(self, request: pb.ScrubVolumeRequest, context: object) -> pb.ScrubVolumeResponse:
+        """Begins an urgent scrub or repair, and returns the volume and its standbys without waiting."""
         asked = from_proto(request, ScrubVolumeRequest)
         namespace, action = namespace_or_default(asked.namespace), asked.action or ScrubAction.SCRUB
         refuse_violations(validate_metadata(Metadata(asked.name, namespace), dotted=True))

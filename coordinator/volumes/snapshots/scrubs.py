@@ -65,6 +65,7 @@ class FailVolumeScrub(Command):
 
 
 def plan_scrub(state: State, copy: PersistentVolume, deadlines: Deadlines) -> Iterator[Command]:
+    """Yields a command that fails an obstructed scrub, or one that begins a scrub that is due."""
     if (running := running_scrub(copy)) is not None:
         if why := _obstacle(state, copy, running, deadlines):
             yield FailVolumeScrub(*TABLE.key(copy), running.id, why)
@@ -143,6 +144,7 @@ def _refusal(state: State, copy: PersistentVolume, action: ScrubAction | None) -
 
 
 def _impossible(copy: PersistentVolume, why: str) -> FailedPrecondition:
+    """Returns the ScrubImpossible error for the volume, with the reason."""
     name = copy.metadata.name
     remedy = f"see `cloudlessctl describe volume {name}`"
     return FailedPrecondition(f"volume {name}: {why}", reason="ScrubImpossible", remedy=remedy)
@@ -173,11 +175,13 @@ def _source(t: Transition, volume: PersistentVolume, asked: str) -> str:
 
 
 def _begin(t: Transition, copy: PersistentVolume, action: ScrubAction, *, urgent: bool, source: str = "") -> None:
+    """Stores a newly started scrub or repair in the copy's status, clearing the earlier failure."""
     scrub = replace(copy.status.scrub or VolumeScrub(), id=t.index, action=action, urgent=urgent, source=source)
     _store(t, copy, replace(scrub, started_at_ms=t.now_ms, finished_at_ms=0, failure="", progress=None))
 
 
 def fail_scrub(t: Transition, command: FailVolumeScrub) -> ApplyResult:
+    """Ends the running scrub with the command's message as its failure, if the ids match."""
     copy = t.state.table(PersistentVolume).get((command.namespace, command.name))
     if copy is None or (scrub := running_scrub(copy)) is None or scrub.id != command.id:
         return t.accepted("unchanged")

@@ -83,6 +83,7 @@ class VolumeTasks:
         self._backend = backend
 
     async def OpenVolumeTask(self, request: pb.OpenVolumeTaskRequest, context: object) -> pb.OpenVolumeTaskResponse:
+        """Returns the repository's key and access for a task of the calling node, if that is trusted."""
         state = self._backend.state
         assigned = results.assigned_task(state, current().caller.name, request.task_id)
         namespace, name = assigned.key[0], assigned.task.repository
@@ -112,6 +113,7 @@ class VolumeTasks:
     async def ReportVolumeTask(
         self, request: pb.ReportVolumeTaskRequest, context: object
     ) -> pb.ReportVolumeTaskResponse:
+        """Logs a node's task report if it is worth an entry, and returns whether it changed the state."""
         backend, node_id, status = self._backend, current().caller.name, from_proto(request.status, VolumeTaskStatus)
         verb = _verb(results.assigned_task(backend.state, node_id, status.task_id))
         if status.reason == "HookFailed":

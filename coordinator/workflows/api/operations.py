@@ -140,6 +140,8 @@ async def change(engine: RunEngine, target: Target, act: Callable[[Transaction, 
 
 
 async def send(engine: RunEngine, target: Target, event: events.Event) -> OperationResult:
+    """Applies the event to the target run in a transaction, and returns the updated run."""
+
     def act(transaction: Transaction, _: Run) -> None:
         transaction.send(target.namespace, target.run_id, event)
 

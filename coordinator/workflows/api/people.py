@@ -64,6 +64,7 @@ class Person:
         return self.viewer or self.is_candidate(token) or self.may_complete(token)
 
     def may_complete(self, token: Token) -> bool:
+        """Returns whether the person is a backend for a form, the holder, or a candidate if unclaimed."""
         if self.backend and token.task_type == USER:
             return True
         if not token.holder:
@@ -114,6 +115,7 @@ class TaskSelector:
 
 
 def _refusal(person: Person, token: Token) -> PermissionDenied | FailedPrecondition:
+    """Returns the error that another candidate has claimed the task, or that it is for others."""
     if token.holder and token.candidates and person.is_candidate(token):
         return FailedPrecondition(
             f"{token.holder} has claimed task {token.node}",
@@ -210,6 +212,8 @@ def _may_approve(name: str, token: Token, person: Person, *, own: bool) -> bool:
 
 
 async def release(engine: RunEngine, target: Target, choice: TaskSelector, person: Person) -> OperationResult:
+    """Unassigns a human task, if the person may release it, and returns the updated run."""
+
     def decide(graph: Graph, token: Token) -> events.Event:
         """Checks that the caller may release the task, and returns the event that unassigns it."""
         if not person.admin and not person.may_complete(token):

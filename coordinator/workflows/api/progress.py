@@ -65,6 +65,7 @@ class Progress:
         self._steps: dict[str, Step] = {}
 
     def add(self, record: HistoryRecord) -> None:
+        """Folds one history record into its step's state; a rerun resets the steps that it names."""
         self.sequence = record.sequence
         detail = json_values.decode(record.detail) if record.detail else {}
         if record.type == Type.RUN_RERUN:
@@ -106,6 +107,7 @@ class Progress:
 
 
 def _add_detail(step: Step, record: HistoryRecord, detail: dict[str, Any]) -> None:
+    """Updates the step's attempt, holder, kept items, child or warnings from the history record."""
     if record.type == Type.ATTEMPT_STARTED:
         step.attempt = record.attempt
     elif record.type in _ATTEMPT_ENDED:

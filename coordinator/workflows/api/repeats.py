@@ -34,6 +34,7 @@ class Request:
 
 
 def digest(*parts: bytes) -> str:
+    """Returns 20 hex digits of the BLAKE2b hash of the length-prefixed parts."""
     hashed = hashlib.blake2b(digest_size=10)
     for part in parts:
         hashed.update(len(part).to_bytes(4) + part)

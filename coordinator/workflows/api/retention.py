@@ -52,6 +52,7 @@ def _within_limit(view: View, runs: Iterable[tuple[str, int]]) -> tuple[DeletedR
 
 
 def expired_runs(view: View, now_ms: int) -> tuple[DeletedRun, ...]:
+    """Returns the runs whose retention has ended, earliest first, as many as one entry may delete."""
     statement = "SELECT namespace, id FROM workflow_runs WHERE expires_ms BETWEEN 1 AND ? ORDER BY expires_ms LIMIT ?"
     return _within_limit(view, view.query(statement, (now_ms, RUNS_MAX)))
 

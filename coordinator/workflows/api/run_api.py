@@ -32,6 +32,7 @@ _PHASES: Final = {phase.value.lower(): phase for phase in Phase}
 
 
 def _phase(text: str, allowed: Sequence[Phase] = tuple(Phase)) -> Phase:
+    """Parses a phase's name in any case, and raises InvalidArgument unless it is an allowed one."""
     if (phase := _PHASES.get(text.lower())) is None or phase not in allowed:
         raise InvalidArgument(f"the phase must be one of {', '.join(allowed)}, not {text[:40]!r}", reason="BadValue")
     return phase
@@ -58,6 +59,7 @@ class RunService:
         return callers.target_of(self._engine, request, request.id)
 
     async def StartWorkflowRun(self, request: pb.StartWorkflowRunRequest, _: Any) -> pb.StartWorkflowRunResponse:
+        """Starts a run, or finds the one with the same key, and returns it with whether it is new."""
         call, dated = current(), request.HasField("date_ms")
         start = StartRequest(
             namespace_or_default(request.namespace),
@@ -114,6 +116,7 @@ class RunService:
     async def WatchWorkflowRun(
         self, request: pb.WatchWorkflowRunRequest, _: object
     ) -> AsyncIterator[pb.WatchWorkflowRunResponse]:
+        """Yields the run's detailed state at each change, or only its outcome if that is asked for."""
         namespace = namespace_or_default(request.namespace)
         if request.outcome_only:
             graph, run = await self._watches.outcome(namespace, request.id)
@@ -145,6 +148,7 @@ class RunService:
     async def GetWorkflowRunContext(
         self, request: pb.GetWorkflowRunContextRequest, _: object
     ) -> pb.GetWorkflowRunContextResponse:
+        """Returns the context that a token of the run sees, by default the root, and any asked scopes."""
         version, run = await reading.load(self._engine, namespace_or_default(request.namespace), request.id)
         share, graph = version.namespace, graph_of(version)
         context = await work_pool.compute(share, views.context, graph, run, request.token or ROOT_TOKEN)
@@ -153,12 +157,14 @@ class RunService:
         return context
 
     async def CancelWorkflowRun(self, request: pb.CancelWorkflowRunRequest, _: object) -> pb.CancelWorkflowRunResponse:
+        """Ends the run with the requested final phase, by default Cancelled, stopping its exit steps too."""
         target = self._target(request)
         phase = _phase(request.phase or Phase.CANCELLED, [ended for ended in Phase if ended.finished])
         event = events.Cancel(request.reason, phase, stops_exit=True, actor=target.actor)
         return pb.CancelWorkflowRunResponse(run=await _brief(await operations.cancel(self._engine, target, event)))
 
     async def RerunWorkflowRun(self, request: pb.RerunWorkflowRunRequest, _: Any) -> pb.RerunWorkflowRunResponse:
+        """Reruns the named steps and, unless `only`, their dependents, optionally on the latest version."""
         target = self._target(request)
         event = events.Rerun(_few(request.steps, "steps"), not request.only, request.keep_items, actor=target.actor)
         done = await operations.rerun(self._engine, target, event, latest=request.latest)
@@ -182,6 +188,7 @@ class RunService:
         return pb.ListIncidentsResponse(incidents=shown, next_page_token=next_page_token)
 
     async def ResolveIncident(self, request: pb.ResolveIncidentRequest, _: object) -> pb.ResolveIncidentResponse:
+        """Retries, skips or fails the selected incidents, and returns the run and how many were resolved."""
         action: Any = request.action or "retry"
         if action not in ("retry", "skip", "fail"):
             raise InvalidArgument(f"the action must be retry, skip or fail, not {action[:40]!r}", reason="BadValue")
@@ -204,6 +211,7 @@ class RunService:
         return pb.SetWorkflowRunVariablesResponse(run=await _brief(await operations.send(self._engine, target, event)))
 
     async def MoveWorkflowRun(self, request: pb.MoveWorkflowRunRequest, _: Any) -> pb.MoveWorkflowRunResponse:
+        """Cancels the named tokens or steps of a run and starts others, setting any given variables."""
         if not (request.cancel_tokens or request.cancel_steps or request.start_steps):
             raise InvalidArgument("name a token or step to cancel, or a step to start", reason="FieldRequired")
         target = self._target(request)

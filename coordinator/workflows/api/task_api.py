@@ -75,6 +75,7 @@ async def _shown(graph: Graph, run: Run, token: Token) -> pb.HumanTask:
 
 
 def _camunda_schema(spec: bytes, headers: dict[str, str], input_json: str) -> str:
+    """Returns the JSON Schema text of a Camunda user task's form, from the serialized workflow spec."""
     from cloudless.resources.workflow.bpmn.forms import schema_text
 
     variables = json_values.decode(input_json or json_values.NULL)
@@ -82,6 +83,7 @@ def _camunda_schema(spec: bytes, headers: dict[str, str], input_json: str) -> st
 
 
 def _camunda_form(spec: bytes, headers: dict[str, str]) -> str:
+    """Returns the Camunda form that the task's headers name in the serialized spec, or ""."""
     from cloudless.resources.workflow.bpmn.files import form_of
 
     return form_of(from_proto(workflow_pb2.WorkflowSpec.FromString(spec), WorkflowSpec), headers) or ""
@@ -104,6 +106,7 @@ class HumanTaskService:
         return target, _choice(request), person.as_backend() if getattr(request, "as_backend", False) else person
 
     async def ListHumanTasks(self, request: pb.ListHumanTasksRequest, _: Any) -> pb.ListHumanTasksResponse:
+        """Returns a page of the open human tasks that the caller may see, or with `mine` may complete."""
         persons: dict[str, people.Person] = {}
 
         def wanted(run: Run, token: Token) -> bool:
@@ -160,6 +163,7 @@ class HumanTaskService:
         return pb.CompleteHumanTaskResponse(step=done.answer.partition(" ")[2], phase=done.run.header.phase.value)
 
     async def DecideHumanTask(self, request: pb.DecideHumanTaskRequest, _: object) -> pb.DecideHumanTaskResponse:
+        """Completes an approval task with the verdict and comment, and returns the step and run's phase."""
         if not request.HasField("approved"):
             raise InvalidArgument("approved is required: true or false", reason="FieldRequired")
         note_for_audit(detail="approved" if request.approved else "rejected")
@@ -176,6 +180,7 @@ def _attempt(request: pb.CompleteTaskRequest | pb.FailTaskRequest | pb.RenewTask
 
 
 def _parse_poll(request: pb.PollTasksRequest, namespace: str) -> Poll:
+    """Validates the request, and returns a poll with defaults for its worker, lease and limit."""
     actor = current().caller.actor
     return Poll(
         (index.WORKER, namespace, short_text(required(request.type, "type"), "type")),
@@ -196,6 +201,7 @@ class WorkerService:
         self._engine = engine_of(backend)
 
     async def PollTasks(self, request: pb.PollTasksRequest, context: ServerCall) -> pb.PollTasksResponse:
+        """Leases tasks of the type to the worker, waiting for some within the request's time and deadline."""
         poll, remaining_s = _parse_poll(request, namespace_or_default(request.namespace)), context.time_remaining()
         wait_s = in_range(request.wait_ms, "wait_ms", WAIT_MS_MAX) / 1000
         wait_s = min(wait_s, _WAIT_WITHOUT_DEADLINE_S if remaining_s is None else max(0, remaining_s - _ANSWER_S))
@@ -214,12 +220,14 @@ class WorkerService:
         return tasks
 
     async def RenewTask(self, request: pb.RenewTaskRequest, _: object) -> pb.RenewTaskResponse:
+        """Extends the task's lease, sets its retries, or both, and returns the end of the lease."""
         retries = _optional(request, "retries", RETRIES_MAX)
         lease_ms = in_range(request.lease_ms, "lease_ms", LEASE_MS_MAX) or (LEASE_MS if retries is None else 0)
         until_ms = await workers.renew(self._engine, _attempt(request), lease_ms=lease_ms, retries=retries)
         return pb.RenewTaskResponse(lease_until_ms=until_ms)
 
     async def CompleteTask(self, request: pb.CompleteTaskRequest, _: object) -> pb.CompleteTaskResponse:
+        """Completes the task, optionally leases the next ones, and reports if its output was rejected."""
         task, then = _attempt(request), None
         if request.HasField("next"):
             if request.next.namespace not in ("", task.namespace) or request.next.wait_ms:
@@ -232,6 +240,7 @@ class WorkerService:
         return pb.CompleteTaskResponse(tasks=await self._tasks(leased), rejection=rejection)
 
     async def FailTask(self, request: pb.FailTaskRequest, _: object) -> pb.FailTaskResponse:
+        """Fails the task's attempt with the worker's error, retries, delay, payload and variables."""
         task = _attempt(request)
         if request.business and (request.HasField("retries") or request.HasField("delay_ms")):
             raise InvalidArgument(

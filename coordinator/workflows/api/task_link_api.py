@@ -63,6 +63,7 @@ class ApprovalLinks:
     async def InspectApprovalLink(
         self, request: pb.InspectApprovalLinkRequest, context: Any
     ) -> pb.InspectApprovalLinkResponse:
+        """Returns the title, masked input and deadline of the approval that the link's code names."""
         with self._limit.call(source_of(context.peer())):
             task = await work_pool.compute(ANONYMOUS.share, masked_task, *self._find(request.code), True)
         return pb.InspectApprovalLinkResponse(
@@ -72,6 +73,7 @@ class ApprovalLinks:
     async def DecideByApprovalLink(
         self, request: pb.DecideByApprovalLinkRequest, context: Any
     ) -> pb.DecideByApprovalLinkResponse:
+        """Verifies the link's code, and completes its approval task with the verdict and comment."""
         with self._limit.call(source_of(context.peer())):
             _, found, task = self._find(request.code)
             if not request.HasField("approved"):

@@ -128,6 +128,7 @@ def _span(origin: Origin, record: HistoryRecord, executor: str, result: str, sec
 
 class Telemetry:
     def __init__(self, engine: RunEngine) -> None:
+        """Registers callbacks for the engine's commits, runs and versions."""
         self._engine = engine
         self._changed = asyncio.Event()
         engine.committer.on_commit.append(count)

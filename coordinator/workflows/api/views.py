@@ -116,6 +116,7 @@ def outline(graph: Graph) -> list[run_pb2.WorkflowRunStep]:
 
 
 def _error(failure: Failure | None, mask: Mask, chars_max: int | None = None) -> run_pb2.StepError | None:
+    """Returns the failure as a message with masked and optionally shortened text, or None for None."""
     if failure is None:
         return None
     return run_pb2.StepError(code=failure.code, message=mask.text(failure.message)[:chars_max], step=failure.node)
@@ -173,6 +174,7 @@ def _token(graph: Graph, run: Run, token: Token, mask: Mask) -> run_pb2.Workflow
 
 
 def history(graph: Graph, run: Run, records: Sequence[HistoryRecord]) -> list[run_pb2.WorkflowRunRecord]:
+    """Converts the history records to messages, masking their details with values from all of them."""
     mask = mask_of(graph, run)
     for record in records:
         mask.learn(record.detail)
@@ -307,6 +309,7 @@ def human_task(graph: Graph, run: Run, token: Token, *, whole: bool, mask: Mask 
 
 
 def worker_task(leased: Leased) -> task_pb2.WorkerTask:
+    """Returns the message for a leased task, with its unmasked input, headers, retries and lease."""
     run, token, origin = leased.run, leased.token, leased.run.header.origin
     work = graph_of(leased.version).nodes[token.node].work
     assert work is not None

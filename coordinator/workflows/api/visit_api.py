@@ -102,6 +102,7 @@ class StepVisitService:
         self._engine = engine_of(backend)
 
     async def ListStepVisits(self, request: pb.ListStepVisitsRequest, _: object) -> pb.ListStepVisitsResponse:
+        """Returns a page of runs with their step visits, filtered by executor, with requested variables."""
         if request.executor not in ("", NONE, *Executor):
             raise InvalidArgument(f"executor must be one of {', '.join(Executor)} or {NONE}", reason="BadValue")
         if len(request.variables) > VARIABLES_MAX:

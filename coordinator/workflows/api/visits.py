@@ -50,6 +50,7 @@ def fold(graph: Graph, records: Iterable[HistoryRecord], run: Run | None) -> lis
 
 
 def _started(graph: Graph, node: Node, record: HistoryRecord, detail: dict[str, Any]) -> StepVisit:
+    """Returns a new open visit for the step's start record, with its element type and attempts."""
     element = node.element or node.kind.value
     if detail.get("role") == BODY:
         element = BODY

@@ -28,6 +28,7 @@ class _Watch:
 
 class Watches:
     def __init__(self, engine: RunEngine) -> None:
+        """Registers callbacks for the engine's run changes and commits."""
         self._engine = engine
         self._watches: dict[tuple[str, int], list[_Watch]] = {}
         engine.index.on_run.append(self._on_run)

@@ -68,6 +68,7 @@ class Artifacts:
         return _scope(self._backend.state, namespace, required(request.workflow, "workflow"))
 
     async def PutArtifact(self, request: pb.PutArtifactRequest, context: object) -> pb.PutArtifactResponse:
+        """Stores one part of an artifact of the workflow, as an input."""
         await self._copies.put(self._named(request), request, is_input=True)
         return pb.PutArtifactResponse()
 
@@ -79,6 +80,7 @@ class Artifacts:
         return pb.DeleteArtifactsResponse()
 
     async def OfferArtifacts(self, request: pb.OfferArtifactsRequest, context: object) -> pb.OfferArtifactsResponse:
+        """Publishes a client's offer of files, waits for nodes' wishes, and returns the wanted parts."""
         scope, request.offer.node = self._named(request), ""
         await self._copies.offer(scope, request.offer)
         return pb.OfferArtifactsResponse(wanted=await self._copies.board.take_wanted(scope, wait_ms=request.wait_ms))
@@ -86,6 +88,7 @@ class Artifacts:
     async def UseReplicaArtifact(
         self, request: pb.UseReplicaArtifactRequest, context: object
     ) -> pb.UseReplicaArtifactResponse:
+        """Serves a node's offer, get, put or delete of artifacts, within what its replica may reach."""
         scope, group = await self._reach(request.replica_id)
         if request.HasField("offer") and not group:
             request.offer.node = current().caller.name
@@ -137,6 +140,7 @@ class Artifacts:
     async def SaveStepCheckpoint(
         self, request: pb.SaveStepCheckpointRequest, context: object
     ) -> pb.SaveStepCheckpointResponse:
+        """Records the step's new checkpoint in its run, and deletes the previous checkpoint's artifact."""
         await self._backend.store.read_barrier()
         step, new = self._checkpoint(request.replica_id), Span.parse(request.checkpoint)
         if new.group != step.group:
@@ -149,6 +153,7 @@ class Artifacts:
     async def UseLocalArtifact(
         self, request: pb.UseLocalArtifactRequest, context: object
     ) -> pb.UseLocalArtifactResponse:
+        """Performs a peer's artifact request on this coordinator's own files only, and returns any data."""
         is_input = not request.put.name.startswith(NODE_GROUP_PREFIX)
         return pb.UseLocalArtifactResponse(data=await self._copies.locally(request, is_input=is_input))
 

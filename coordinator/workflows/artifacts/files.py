@@ -98,6 +98,7 @@ class ArtifactFiles:
         return {}
 
     def groups(self, scope: str) -> list[str]:
+        """Returns the names of the scope's groups, or an empty list if it has no directory."""
         with _explained(), contextlib.suppress(FileNotFoundError):
             return [group.name for group in self._directory(scope).iterdir()]
         return []
@@ -106,11 +107,13 @@ class ArtifactFiles:
         shutil.rmtree(self._directory(scope), ignore_errors=True)
 
     def _directory(self, scope: str) -> Path:
+        """Returns the scope's directory without creating it; raises InvalidArgument for a malformed scope."""
         if not _SCOPE.fullmatch(scope):
             raise InvalidArgument(f"{scope[:80]!r} is not a scope of artifacts", reason="BadArtifact")
         return self._root / scope
 
     def _path(self, scope: str, name: str, part: int) -> Path:
+        """Returns the path of an artifact's part; raises InvalidArgument for a bad name or part number."""
         if not artifacts.NAME.fullmatch(name) or not 0 <= part < artifacts.PARTS_MAX:
             remedy = "write GROUP/NAME, with lower-case letters, digits and hyphens; an artifact has at most 1 TiB"
             raise InvalidArgument(f"there is no part {part} of {name[:140]!r}", reason="BadArtifact", remedy=remedy)

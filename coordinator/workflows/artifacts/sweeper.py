@@ -46,6 +46,7 @@ class Sweeper:
                 log.info("artifacts.not_swept", cause=error.message)
 
     async def sweep(self) -> None:
+        """Deletes the local artifacts of ended steps and of unneeded scopes, after a read barrier."""
         if written_s := await asyncio.to_thread(self._files.scopes):
             groups = {scope: await asyncio.to_thread(self._files.groups, scope) for scope in written_s}
             await self._store.read_barrier()  # after the listing, so the state knows of all that is listed

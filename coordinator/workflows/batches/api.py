@@ -55,6 +55,7 @@ def _worker(state: State, node_id: str, replica_id: str) -> dispatch.Worker | No
 
 
 def _check(request: pb.ExchangeItemsRequest) -> None:
+    """Raises InvalidArgument if the exchange has too many items, a value out of range, or a bad span."""
     if max(len(request.results), request.limit) > batches.EXCHANGE_MAX or len(request.held) > batches.HELD_MAX:
         raise InvalidArgument("the exchange has too many items", reason="BadReport")
     amounts = request.limit, request.typical_ms, request.transfer_ms, request.typical_bytes, request.wait_ms
@@ -182,6 +183,7 @@ class Batches:
     async def ListBatchObjects(
         self, request: pb.ListBatchObjectsRequest, context: object
     ) -> pb.ListBatchObjectsResponse:
+        """Returns one page of the keys and ETags with a prefix in a bucket that is not internal."""
         store, key = self._engine.store, (namespace_or_default(request.namespace), required(request.bucket, "bucket"))
         if (bucket := store.snapshot.state.table(Bucket).get(key)) is None or is_internal(request.bucket):
             what = f"namespace {key[0]} has no bucket {key[1][:70]}"

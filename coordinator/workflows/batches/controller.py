@@ -98,6 +98,7 @@ class BatchController(LeaderLoop):
             await self._fail_runs(pool, "; ".join(filter(None, (error.message, error.remedy))))
 
     async def _stop_drained(self, pool: Pool, record: WorkloadRecord, term: int) -> None:
+        """Proposes stopping the pool's drained replicas that hold no leased item."""
         engine = self._engine
         if not pools.drained(self._store.snapshot.state, record, ()):
             return

@@ -61,6 +61,7 @@ class Answer:
 def exchange(
     transaction: Transaction, index: RunIndex, worker: Worker, request: pb.ExchangeItemsRequest, copied: Copied
 ) -> Answer:
+    """Applies the worker's results and renewals in the transaction, and returns its next items."""
     return _Exchange(transaction, index, worker, request).decide(copied)
 
 
@@ -178,10 +179,12 @@ class _Exchange:
                 self._put_standing(replica, replace(other, strikes=other.strikes + 1))
 
     def _standing(self, replica: Replica) -> standing.Standing:
+        """Returns the stored standing of the replica's node for this step, as it applies to the replica."""
         name = standing.name_of(self._worker.version, self._pool.step, replica.node_id)
         return standing.standing_in(self._transaction.peek(self._pool.namespace, name), replica)
 
     def _put_standing(self, replica: Replica, value: standing.Standing) -> None:
+        """Writes the standing of the replica's node for this step in the transaction."""
         name = standing.name_of(self._worker.version, self._pool.step, replica.node_id)
         self._transaction.put_record(self._pool.namespace, name, value.text())
 

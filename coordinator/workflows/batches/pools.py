@@ -56,6 +56,7 @@ class Pool(NamedTuple):
 
 
 def spec_of(pool: Pool, step: WorkflowStep) -> WorkloadSpec:
+    """Returns the step's job spec as a system workload with defaults and the batch worker's settings."""
     assert step.job is not None
     assert step.batch is not None
     worker = BatchWorker(pool.workflow, pool.version, pool.step, step.batch)

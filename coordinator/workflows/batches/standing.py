@@ -39,6 +39,7 @@ class Standing(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def name_of(version: WorkflowVersion, step: str, node_id: str) -> str:
+    """Returns the name of the record that holds a node's standing for a step of this version."""
     return record_name(version, KIND, f"{version.uid}/{step}/{node_id}")
 
 

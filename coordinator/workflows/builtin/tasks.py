@@ -52,6 +52,7 @@ class BuiltinTasks:
     async def PollBuiltinTasks(
         self, request: pb.PollBuiltinTasksRequest, context: object
     ) -> pb.PollBuiltinTasksResponse:
+        """Leases built-in tasks of the caller's namespace to it, waiting a limited time for some."""
         caller = current().caller
         poll = Poll((BUILTIN, caller.claims), caller.name, LEASE_MS, _clamp(request.limit, 1, TASKS_MAX), caller.actor)
         leased = await self._engine.polls.poll(poll, _clamp(request.wait_ms, 0, WAIT_MS_MAX) / 1000)
@@ -102,6 +103,7 @@ class BuiltinTasks:
     async def SettleBuiltinTask(
         self, request: pb.SettleBuiltinTaskRequest, context: object
     ) -> pb.SettleBuiltinTaskResponse:
+        """Applies a built-in task's result to its run, and counts the result and any AI tokens."""
         info = json_values.canonical(request.info_json, "info")
         if len(info) > INFO_BYTES_MAX or not isinstance(counts := json_values.decode(info) or {}, dict):
             raise InvalidArgument(f"info must be an object of at most {INFO_BYTES_MAX} bytes", reason="InvalidInfo")
@@ -196,6 +198,7 @@ def _event(request: pb.SettleBuiltinTaskRequest, info: str) -> tuple[events.Even
 
 
 def _to_proto(leased: Leased, now_ms: int) -> pb.BuiltinTask:
+    """Returns the message for a leased task, removing a lineage task's message if the run is masked."""
     run, token = leased.run, leased.token
     graph, text = graph_of(leased.version), task_input(run, token)
     work = graph.nodes[token.node].work

@@ -45,6 +45,7 @@ class Workflows(KindHandlers[StoredWorkflow, bytes]):
         self._admission = WorkflowAdmission(backend)
 
     async def put(self, request: PutRequest, context: Any) -> Message:
+        """Admits and stores or dry-runs the workflow, and returns it with the admission's warnings."""
         put, warnings = await self._admission.command(request)
         put = replace(put, metadata=self._backend.merged("Workflow", put.metadata, put.spec)[0])
         result, state = await self._backend.write_or_dry_run(put, dry_run=request.dry_run)
@@ -53,6 +54,7 @@ class Workflows(KindHandlers[StoredWorkflow, bytes]):
         return response
 
     def renderer(self, state: State) -> Callable[[StoredWorkflow], Message]:
+        """Returns a function that converts a workflow to its message, with its pause state and source."""
         sources = Sources(state)
 
         def render(workflow: StoredWorkflow) -> Message:
@@ -68,6 +70,7 @@ class Workflows(KindHandlers[StoredWorkflow, bytes]):
     async def ListWorkflowVersions(
         self, request: pb.ListWorkflowVersionsRequest, context: object
     ) -> pb.ListWorkflowVersionsResponse:
+        """Returns a page of the workflow's versions, newest first, without their graphs and specs."""
         namespace, name = self.key(request)
         token = request.page_token or str(_NEWEST)
         if not (token.isascii() and token.isdigit() and len(token) <= 19 and int(token) <= _NEWEST):
@@ -92,6 +95,7 @@ class Workflows(KindHandlers[StoredWorkflow, bytes]):
     async def GetWorkflowVersion(
         self, request: pb.GetWorkflowVersionRequest, context: object
     ) -> pb.GetWorkflowVersionResponse:
+        """Returns the version with the generation or uid, or else the current one; raises NotFound if none."""
         generation, uid = request.generation, request.version
         # A uid is unique, so it needs no name.
         namespace, name = (

@@ -99,6 +99,7 @@ def put_workflow(t: Transition, command: PutWorkflow) -> ApplyResult:
 
 
 def delete_workflow(t: Transition, command: DeleteWorkflow) -> ApplyResult:
+    """Deletes the workflow and retires its version; raises if it is missing or has live runs."""
     namespace, name = key = command.namespace, command.name
     if key not in t.state.table(StoredWorkflow):
         raise NotFound(f"workflow {namespace}/{name} does not exist", reason="WorkflowNotFound")

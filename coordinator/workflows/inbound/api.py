@@ -36,6 +36,7 @@ class Webhooks:
         self._catalog = loop.catalog_of(self._engine)
 
     async def CallWebhook(self, request: pb.CallWebhookRequest, context: object) -> pb.CallWebhookResponse:
+        """Serves a webhook call as the authenticated caller, and raises NotFound for an unknown webhook."""
         await self._backend.store.read_barrier()
         if not (found := await self._find(request.namespace, request.call)):
             remedy = "`cloudlessctl workflow validate FILE` lists those of a process"
@@ -46,6 +47,7 @@ class Webhooks:
     async def CallPublicWebhook(
         self, request: pb.CallPublicWebhookRequest, context: object
     ) -> pb.CallPublicWebhookResponse:
+        """Serves the webhooks that admit the call, and answers without a reply if none does."""
         call = request.call
         found = [pair for pair in await self._find(request.namespace, call) if await self._admits(*pair, call)]
         return pb.CallPublicWebhookResponse(

@@ -47,6 +47,7 @@ def is_authentic(hook: Webhook, secrets: Mapping[str, str], call: pb.WebhookCall
 
 
 def _api_key(hook: Webhook, request: Mapping[str, Any], now_ms: int) -> str:
+    """Returns the API key that the hook's locator finds in the request, or "" if it is no string."""
     found = connectors.evaluate(hook.api_key_locator, {"request": request}, now_ms)
     return found if isinstance(found, str) else ""
 
@@ -65,6 +66,7 @@ def _request(call: pb.WebhookCall) -> dict[str, Any]:
 
 
 def _redact(value: Any, secret: str) -> Any:
+    """Returns a copy with "[redacted]" for each string that is the secret or has it as a word."""
     if isinstance(value, dict):
         return {name: _redact(entry, secret) for name, entry in value.items()}
     if isinstance(value, list):
@@ -109,6 +111,7 @@ def reply(hook: Webhook, activation: Activation, correlation: Mapping[str, objec
 
 
 def _reply(value: object) -> pb.WebhookReply:
+    """Converts a response context to a reply, by default with 200; an invalid one raises."""
     if not isinstance(value, dict) or (status := value.get("statusCode") or 200) not in range(200, 600):
         raise ExpressionError("a response is a context with a body, and a statusCode from 200 to 599")
     return pb.WebhookReply(status=int(status), body_json=json_values.encode(value.get("body")))

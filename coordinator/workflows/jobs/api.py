@@ -34,6 +34,7 @@ class StepJobs(BaseHandlers):
             yield response
 
     async def GetStepInput(self, request: pb.GetStepInputRequest, context: object) -> pb.GetStepInputResponse:
+        """Returns a begun job's input and files to its node, or with `check_only` just checks its turn."""
         node_id = await self._node(request)
         replica, step = await self._begun(node_id, request.replica_id)
         engine = engine_of(self._backend)

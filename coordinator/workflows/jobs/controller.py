@@ -94,17 +94,20 @@ class StepJobController(LeaderLoop):
         return _EARLY_CHECK_S if self._early else None
 
     async def _wake_on_change(self, watch: Watch[State]) -> None:
+        """Waits until the watch has a change or fails, and then wakes the controller."""
         with contextlib.suppress(CloudlessError):  # `_catch_up` gets it again
             await watch.wait()
         self.wake()
 
     def end_term(self) -> None:
+        """Closes the watch, and forgets the jobs, runs and queues of the leader's term."""
         self._close_watch()
         self._listed = False
         for collection in (self._jobs, self._runs, self._dirty, self._over_quota, self._early):
             collection.clear()
 
     def _close_watch(self) -> None:
+        """Closes the state watch if it is open, and forgets the unplaced replicas."""
         if self._watch is not None:
             self._watch.close()
             self._watch = None

@@ -137,6 +137,7 @@ async def _pieces(
 
 
 def _replica(backend: Backend, attempt: _Attempt) -> Replica | None:
+    """Returns the replica of the attempt's job, or None if the job or its replica does not exist."""
     job = backend.state.workloads.get((attempt.namespace, attempt.job))
     if job is None or job.spec.step is None:
         return None
@@ -148,6 +149,7 @@ def _has_started(replica: Replica) -> bool:
 
 
 def _is_running(backend: Backend, attempt: _Attempt) -> bool:
+    """Returns whether the run is live and its token is running this very attempt."""
     live = engine_of(backend).live(attempt.namespace, attempt.run)
     token = None if live is None else live[1].tokens.get(attempt.token)
     return token is not None and (token.status, token.attempt) == (Status.RUNNING, attempt.number)
@@ -159,6 +161,7 @@ def _is_ready(backend: Backend, node_id: str) -> bool:
 
 
 def _missing_log_reason(backend: Backend, replica: Replica | None, *, running: bool) -> str:
+    """Returns a message that explains why the attempt's log is not available."""
     if replica is not None and replica.node_id and not _is_ready(backend, replica.node_id):
         return f"the log is on node {replica.node_id}, which is unreachable"
     if not running:

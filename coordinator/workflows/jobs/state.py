@@ -33,6 +33,7 @@ class RecordStepLogs(Command):
 
 
 def record_step_logs(t: Transition, command: RecordStepLogs) -> ApplyResult:
+    """Adds a row with the log tail of each of the attempt's containers to the on-disk table."""
     attempt, source = (command.run, command.token, command.attempt), (command.node_id, command.replica_id)
     for position, log in enumerate(command.logs):
         t.rows.append(

@@ -28,6 +28,7 @@ class RunCounts:
     """Counts the live runs and their bytes, by namespace."""
 
     def __init__(self, live_runs: Iterable[LiveRun] = ()) -> None:
+        """Counts the given live runs and their bytes by namespace."""
         self.runs: Counter[str] = Counter()  # only namespaces that have some
         self.bytes: Counter[str] = Counter()
         self._sizes: dict[Key, int] = {}

@@ -125,6 +125,7 @@ def _change_run(t: Transition, change: RunChange) -> None:
 
 
 def _emit(t: Transition, namespace: str, workflow: str, event: RunEvent, metadata: dict[str, str]) -> None:
+    """Emits a run's event as a fabric event about its workflow, as a warning if it is marked so."""
     t.emit(
         event.type,
         f"workflow/{namespace}/{workflow}",

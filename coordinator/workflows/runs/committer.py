@@ -70,6 +70,7 @@ class _Operation:
     attempts: int = 0
 
     def finish(self, outcome: Outcome) -> None:
+        """Resolves the operation's future with the outcome, unless it is already done."""
         if not self.future.done():
             self.future.set_result(outcome)
 
@@ -94,10 +95,12 @@ class _OperationQueue:
         return bool(self._queues)
 
     def has_room(self, namespace: str) -> bool:
+        """Returns whether the namespace's fair share of the queue allows one more operation."""
         pool = WAITING_MAX + WAITING_MAX // shares.FACTOR
         return shares.room(pool, used=self._count, own=len(self._queues.get(namespace, ()))) > 0
 
     def add(self, operation: _Operation, *, first: bool = False) -> None:
+        """Adds the operation to the end, or the front, of its namespace's queue, without checking capacity."""
         queue = self._queues.setdefault(operation.namespace, deque())
         queue.insert(0 if first else len(queue), operation)
         self._count += 1
@@ -177,6 +180,7 @@ class Committer:
             memo.ended.set()
 
     async def _submit(self, operation: _Operation) -> Outcome:
+        """Queues the operation, starts the commit task if none runs, and waits for the outcome."""
         self._waiting.add(operation, first=operation.memo is not None)
         if self._task is None:
             # Without the caller's context: the entries belong neither to its audit record nor to its trace.
@@ -184,6 +188,7 @@ class Committer:
         return await operation.future
 
     def close(self) -> None:
+        """Cancels the commit task, if one is running, without waiting for it."""
         if self._task is not None:
             self._task.cancel()
 

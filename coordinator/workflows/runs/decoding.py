@@ -21,6 +21,7 @@ def graph_of(version: WorkflowVersion) -> Graph:
 
 
 def version_of(state: State, live: LiveRun) -> WorkflowVersion:
+    """Returns the workflow version that the live run uses, which it asserts to exist."""
     version = find_version(state, live.namespace, live.workflow, live.version)
     assert version is not None, "a live run keeps its version"
     return version

@@ -37,6 +37,7 @@ class Result:
     error: Exception | None = None
 
     def get(self) -> object:
+        """Returns the computed value, or raises the error that the computation ended with."""
         if self.error is not None:
             raise self.error
         return self.value

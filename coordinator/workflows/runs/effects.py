@@ -63,12 +63,14 @@ def _start_child(transaction: Transaction, run: Run, effect: StartChild) -> int:
 
 
 def _cancel_child(transaction: Transaction, namespace: str, run_id: int) -> None:
+    """Sends a cancellation to the child run, unless it is gone or has finished."""
     child = transaction.run(namespace, run_id)
     if child is not None and not child.header.phase.finished:
         transaction.send(namespace, run_id, events.Cancel("the step that called it has ended"))
 
 
 def _notify_parent(transaction: Transaction, run: Run, effect: NotifyParent) -> None:
+    """Sends the child's notice to its parent run, if the calling attempt still waits for it."""
     namespace, parent = run.header.origin.namespace, run.header.origin.parent
     assert parent is not None
     token = calls.calling(transaction.run(namespace, parent.run), parent.token, parent.attempt)

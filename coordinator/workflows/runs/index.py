@@ -59,6 +59,7 @@ class RunIndex:
     """
 
     def __init__(self, store: Store[State]) -> None:
+        """Opens a watch on the store, and marks all runs, records and versions for indexing."""
         self.cache = RunCache()
         self.tally = RunCounts()
         self.on_run: list[Callable[[str, int, Collection[Entry]], None]] = []
@@ -83,6 +84,7 @@ class RunIndex:
         return [bucket for bucket in self._buckets if bucket[0] == kind]
 
     def next_timer_ms(self) -> int | None:
+        """Returns the earliest time at which a run must wake, or None, after dropping outdated timers."""
         while self._timers and self._wake_ms.get(self._timers[0][1]) != self._timers[0][0]:
             heapq.heappop(self._timers)
         return self._timers[0][0] if self._timers else None
@@ -101,6 +103,7 @@ class RunIndex:
             heapq.heappush(self._timers, (self._wake_ms[key], key))
 
     async def run(self) -> None:
+        """Keeps the index in step with the store's changes, watching again after a lag, until cancelled."""
         try:
             while True:
                 await self.settle()
@@ -143,6 +146,7 @@ class RunIndex:
         self._mark_all()
 
     def _mark_all(self) -> None:
+        """Marks every run, record and version of the last seen and the current state as dirty."""
         for kind, record in zip(_KINDS, (LiveRun, EngineRecord, WorkflowVersion), strict=True):
             keys = {*self._seen.table(record), *self._store.snapshot.state.table(record)}
             self._dirty.update(((kind, key), None) for key in sorted(keys, key=lambda key: (len(key[1]), key)))
@@ -156,6 +160,7 @@ class RunIndex:
                 listener(*key)
 
     def _update_run(self, state: State, key: Key) -> None:
+        """Updates one run's tally, cache, buckets and timer, and tells the listeners its new entries."""
         namespace, run_id = key[0], int(key[1])
         live, before = state.table(LiveRun).get(key), set(self._entries.pop(key, ()))
         entries: tuple[Entry, ...] = ()
@@ -179,6 +184,7 @@ class RunIndex:
             listener(namespace, run_id, added)
 
     def _set_timer(self, key: Key, wake_ms: int) -> None:
+        """Sets the run's wake time, or clears it for 0, and rebuilds the heap if much of it is outdated."""
         before_ms = self._wake_ms.pop(key, 0)
         if wake_ms:
             self._wake_ms[key] = wake_ms

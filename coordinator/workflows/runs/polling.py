@@ -49,6 +49,7 @@ class _Waiter:
 
 class Polls:
     def __init__(self, index: RunIndex, commit: Callable[..., Awaitable[list[Leased]]]) -> None:
+        """Starts without waiters, and registers a callback for the index's run changes."""
         self._index, self._commit = index, commit
         self._waiters: dict[Bucket, dict[_Waiter, None]] = {}  # those that no entry in flight has a task for
         self._counts: Counter[str] = Counter()  # of polls, by namespace
@@ -117,6 +118,7 @@ class Polls:
             self._wake(bucket)
 
     def _lease_queued(self, transaction: Transaction, poll: Poll) -> list[Leased]:
+        """Leases the bucket's offered tasks in the transaction, up to the poll's limit and size limits."""
         leased: list[Leased] = []
         size = 0
         for namespace, run_id, token_id in self._index.members(poll.bucket):
@@ -173,6 +175,7 @@ def _offered_in(transaction: Transaction, run: Run, token: Token) -> Bucket | No
 
 
 def _lease(transaction: Transaction, poll: Poll, run: Run, token: Token) -> Leased:
+    """Leases the token to the poll's worker in the transaction, and returns the updated task."""
     event = events.Lease(token.id, poll.worker, poll.lease_ms, actor=poll.actor)
     run = transaction.send(run.header.origin.namespace, run.id, event)
     return Leased(transaction.version(run), run, run.tokens[token.id])

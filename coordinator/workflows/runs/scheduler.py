@@ -40,6 +40,7 @@ RunKey = tuple[str, int]
 
 
 def sleep_s(due_ms: int | None, *, now_ms: int) -> float | None:
+    """Returns the seconds until the due time, at least 1 ms and capped, or None without a due time."""
     return None if due_ms is None else min(max(due_ms - now_ms, 1) / 1000, SLEEP_MAX_S)
 
 
@@ -60,6 +61,7 @@ class RunScheduler(LeaderLoop):
         engine.index.on_run.append(self._on_run)
 
     def _on_run(self, namespace: str, run_id: int, _added: Collection[Entry]) -> None:
+        """Notes whether the changed run has effects to deliver, and wakes the scheduler."""
         self._note_outbox((namespace, run_id))
         self.wake()
 
@@ -71,6 +73,7 @@ class RunScheduler(LeaderLoop):
             self._outboxes.discard(key[0], key)
 
     async def run(self) -> None:
+        """Settles the index, queues the runs that have effects to deliver, and runs the leader's loop."""
         await self._engine.index.settle()
         for namespace, run_id, _ in self._engine.index.members((OUTBOX,)):
             self._note_outbox((namespace, run_id))

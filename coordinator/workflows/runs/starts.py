@@ -77,6 +77,7 @@ def start(transaction: Transaction, request: StartRequest) -> Run:
 
 
 def require_cause(version: WorkflowVersion, cause: str) -> None:
+    """Raises FailedPrecondition if the workflow limits its causes to others; `inference` always passes."""
     allowed = graph_of(version).definition.allowed_causes
     if allowed and cause not in (*allowed, "inference"):
         raise FailedPrecondition(
@@ -124,6 +125,7 @@ def _interval_ms(state: State, version: WorkflowVersion, date_ms: int) -> tuple[
 
 
 def version_in(state: State, namespace: str, workflow: str) -> WorkflowVersion:
+    """Returns the workflow's current version, and raises NotFound if it has none."""
     version = current_version(state, namespace, workflow)
     if version is None:
         raise NotFound(

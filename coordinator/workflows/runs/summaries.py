@@ -26,6 +26,7 @@ _EVENTS: Final[dict[str, tuple[str, str, bool]]] = {
 
 
 def summary(graph: Graph, run: Run) -> StoredRun:
+    """Returns the run's row for lists, with an expiry time once the run is done."""
     header, origin = run.header, run.header.origin
     start_ms, end_ms = (origin.logical_ms and origin.interval_ms) or (origin.logical_ms, origin.logical_ms)
     return StoredRun(

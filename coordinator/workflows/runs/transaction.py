@@ -294,6 +294,7 @@ class Transaction:
         return run
 
     def new_run_id(self) -> int:
+        """Returns and records the id that an earlier try of this decision reserved, or else a new one."""
         reserved = () if self._memo is None else self._memo.run_ids[len(self.run_ids) :]
         self.run_ids.append(reserved[0] if reserved else self._draw_run_id())
         return self.run_ids[-1]
@@ -374,6 +375,7 @@ def guard_name(subject: str) -> str:
 
 
 def _change(pending: PendingRun) -> RunChange:
+    """Returns the log change for a pending run: its parts, history, events and any changed summary."""
     run, version, graph = pending.run, pending.version, graph_of(pending.version)
     summary = summaries.summary(graph, run)
     return RunChange(

@@ -21,6 +21,7 @@ class Sources:
         self._settings: dict[str, imports.Settings] = {}
 
     def stale_settings(self, namespace: str, name: str) -> list[str]:
+        """Returns the settings that have changed since the workflow's import, or none without an import."""
         workflow = self._state.table(StoredWorkflow).get((namespace, name))
         text = workflow.metadata.annotations.get(imports.ANNOTATION) if workflow else None
         record = imports.decoded(text) if text else None
@@ -51,6 +52,7 @@ class Sources:
         return None
 
     def _settings_of(self, namespace: str) -> imports.Settings:
+        """Returns the namespace's config maps and secrets that imports depend on, cached per namespace."""
         if namespace not in self._settings:
             maps, secrets = self._state.table(ConfigMap), self._state.table(SecretRecord)
             self._settings[namespace] = imports.Settings(

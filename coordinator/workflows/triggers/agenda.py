@@ -44,11 +44,13 @@ class Agenda:
         self._times.pop(subject, None)
 
     def next_ms(self) -> int | None:
+        """Returns the earliest due time, or None, after dropping outdated entries from the heap."""
         while self._heap and self._times.get(self._heap[0][1]) != self._heap[0][0]:
             heapq.heappop(self._heap)
         return self._heap[0][0] if self._heap else None
 
     def take_due(self, now_ms: int) -> Subject | None:
+        """Removes and returns the earliest subject if it is due, and otherwise returns None."""
         due_ms = self.next_ms()
         if due_ms is None or due_ms > now_ms:
             return None

@@ -82,6 +82,7 @@ class Triggers:
         return triggers_of(self._backend, await self._version(request))
 
     async def ListPipelines(self, request: pb.ListPipelinesRequest, context: object) -> pb.ListPipelinesResponse:
+        """Returns a page of the visible workflows' pipeline statuses, with failed runs and source problems."""
         caller, namespace = current().caller, namespace_or_default(request.namespace)
         size, after = listing.page_size(request), tuple(request.page_token.split("/", 1))
         await self._engine.index.settle()
@@ -129,6 +130,7 @@ class Triggers:
         )
 
     async def CreateBackfill(self, request: pb.CreateBackfillRequest, context: object) -> pb.CreateBackfillResponse:
+        """Validates and creates a backfill, or in a dry run returns the dates that would get a run."""
         version, options = await self._version_for_write(request), await _backfill_options(request)
         namespace = version.namespace
         if options["input"] == json_values.NULL:
@@ -195,6 +197,7 @@ class Triggers:
         return changed
 
     async def PublishMessage(self, request: pb.PublishMessageRequest, context: object) -> pb.PublishMessageResponse:
+        """Publishes a message or signal; returns its receivers, and whether it is buffered or a duplicate."""
         message = await _message(request, ttl_ms=request.ttl_ms, id=request.id, signal=request.signal)
         receipt, duplicate = await self._publish(message)
         return pb.PublishMessageResponse(
@@ -208,6 +211,7 @@ class Triggers:
     async def CorrelateMessage(
         self, request: pb.CorrelateMessageRequest, context: object
     ) -> pb.CorrelateMessageResponse:
+        """Delivers a message that must reach a run at once, and returns its key and receivers."""
         receipt, _ = await self._publish(await _message(request, must_correlate=True))
         return pb.CorrelateMessageResponse(key=receipt.number, receivers=_receivers(receipt))
 
@@ -221,6 +225,7 @@ class Triggers:
 
 
 def triggers_of(backend: Backend, version: WorkflowVersion) -> pb.WorkflowTriggers:
+    """Returns the workflow's pause state, next and last due times, skips, and counts of runs."""
     state, schedule = backend.state, schedules.schedule_of(version)
     position = schedules.for_version(schedules.stored_state(state, version), version)
     times = []
@@ -248,6 +253,7 @@ def _latest(transaction: Transaction, known: WorkflowVersion) -> WorkflowVersion
 
 
 async def _backfill_options(request: pb.CreateBackfillRequest) -> dict[str, Any]:
+    """Validates the request, and returns its `reprocess`, `max_active_runs` and canonical `input`."""
     if request.reprocess not in ("", *Reprocess):
         raise InvalidArgument("reprocess is none, failed or all", reason="InvalidBackfill")
     if not 0 <= request.max_active_runs <= backfills.ACTIVE_RUNS_MAX:
@@ -261,12 +267,14 @@ async def _backfill_options(request: pb.CreateBackfillRequest) -> dict[str, Any]
 
 
 def _backfill(version: WorkflowVersion, backfill: Backfill) -> pb.Backfill:
+    """Converts the backfill to its message, with its number of active runs and any warning."""
     shown = {name: value for name, value in asdict(backfill).items() if name in pb.Backfill.DESCRIPTOR.fields_by_name}
     shown |= {"active": len(backfill.active), "message": backfill.message or backfills.doubt_about(backfill, version)}
     return pb.Backfill(namespace=version.namespace, workflow=version.name, **shown)
 
 
 async def _message(request: pb.CorrelateMessageRequest | pb.PublishMessageRequest, **more: Any) -> Message:
+    """Builds the message to publish from the request, with the caller, a request id and the trace."""
     return Message(
         namespace_or_default(request.namespace),
         request.name,
@@ -333,6 +341,7 @@ class Datasets:
     async def GetLineage(
         self, request: lineage_pb2.GetLineageRequest, context: object
     ) -> lineage_pb2.GetLineageResponse:
+        """Returns the dataset with its upstream and downstream edges and related datasets, within limits."""
         if request.depth < 0:
             raise InvalidArgument("depth cannot be negative", reason="InvalidDepth")
         known, name = await self._lineage_of_dataset(request), request.dataset

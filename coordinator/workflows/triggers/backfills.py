@@ -93,6 +93,7 @@ def _of_logical_dates(schedule: Schedule, from_ms: int, to_ms: int, now_ms: int)
 
 
 def schedule_of(backfill: Backfill, current: WorkflowVersion) -> Schedule:
+    """Returns the schedule stored in the backfill, taking a list of times from the current version."""
     if not (backfill.cron or backfill.every_ms):  # a list is too long to keep in the record
         stated = schedules.schedule_of(current) or Schedule("")
         return Schedule("", times_ms=stated.times_ms, timetable=backfill.timetable, intervals_ms=stated.intervals_ms)
@@ -157,6 +158,7 @@ def create(transaction: Transaction, catalog: Catalog, planned_on: WorkflowVersi
 
 
 def cancel(transaction: Transaction, current: WorkflowVersion, number: int) -> Backfill:
+    """Cancels a running backfill, but not its runs, and returns it; raises if missing or finished."""
     backfill = Records(transaction, current).get(Backfill, BACKFILL, str(number))
     if backfill is None:
         raise NotFound(

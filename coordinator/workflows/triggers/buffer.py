@@ -67,6 +67,7 @@ class Buffer:
             self.bytes[scope] += more * size_bytes
 
     def update_receipt(self, namespace: str, name: str, *, exists: bool) -> None:
+        """Adds or removes the receipt in the index, and adjusts its namespace's and the fabric's counts."""
         more = exists - ((namespace, name) in self._receipts)
         (self._receipts.add if exists else self._receipts.discard)((namespace, name))
         for scope in (namespace, FABRIC):

@@ -72,6 +72,7 @@ class Catalog:
     """Holds the lookups of triggers, which match the state whenever `engine.index` does."""
 
     def __init__(self, engine: RunEngine) -> None:
+        """Registers callbacks with the index, and loads the existing versions, records, runs and pools."""
         self.agenda, self.buffer, self.index = Agenda(), Buffer(), engine.index
         self.started_by: dict[tuple[str, str], set[str]] = {}  # by namespace and message name: workflows
         self.webhooks: dict[tuple[str, str], set[str]] = {}  # the same by the id of a webhook
@@ -119,6 +120,7 @@ class Catalog:
             self.agenda.add(Subject(kind, *key))
 
     def _forget_if_unused(self, key: Key) -> None:
+        """Deletes the workflow's entry and its agenda subjects, if the entry is empty."""
         if self._workflows[key] == Workflow():
             del self._workflows[key]
             for kind in _OF_WORKFLOW:

@@ -168,6 +168,7 @@ class Correlation:
 
 
 def delivery_of(transaction: Transaction, catalog: Catalog, topic: Topic) -> Correlation | Broadcaster:
+    """Returns a Broadcaster for a signal's topic, and otherwise a Correlation, without delivering."""
     return (Broadcaster if topic[2] == SIGNAL else Correlation)(transaction, catalog, topic)
 
 

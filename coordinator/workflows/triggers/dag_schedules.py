@@ -36,6 +36,7 @@ def lacks_timetable(version: WorkflowVersion) -> bool:
 
 
 def catches_up(schedule: Schedule) -> bool:
+    """Returns whether the schedule has a start time and runs all missed due times."""
     return bool(schedule.start_ms) and schedule.missed == MissedRuns.RUN_ALL
 
 

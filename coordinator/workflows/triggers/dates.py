@@ -42,6 +42,7 @@ def look_up(view: View, current: WorkflowVersion, logical: Mapping[int, int], *,
 
 
 def guard(transaction: Transaction, current: WorkflowVersion) -> None:
+    """Guards the workflow's due times in the transaction, with the key shared by all their writers."""
     transaction.guard(f"dates/{current.namespace}/{current.name}")
 
 

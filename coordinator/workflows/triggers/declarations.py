@@ -40,11 +40,13 @@ def no_input(version: WorkflowVersion) -> str:
 
 
 def scheduled_input(version: WorkflowVersion) -> str:
+    """Returns the input that the schedule declares, or else the version's empty input."""
     schedule = graph_of(version).definition.schedule
     return schedule.input if schedule is not None and schedule.input else no_input(version)
 
 
 def entry_of(event: StartEvent) -> tuple[str, ...]:
+    """Returns the event's entry node as a tuple of one, or an empty tuple if it names none."""
     return (event.at,) if event.at else ()
 
 

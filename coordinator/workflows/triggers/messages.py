@@ -56,6 +56,7 @@ class Message:
 
 
 def validate(message: Message) -> None:
+    """Raises InvalidArgument for a bad namespace, name, correlation key, id or time to live."""
     if not is_dns_label(message.namespace):
         raise InvalidArgument(f"{message.namespace[:80]!r} is not a valid namespace", reason="InvalidMessage")
     if not message.name:
@@ -106,6 +107,7 @@ def publish(transaction: Transaction, catalog: Catalog, message: Message) -> tup
 
 
 def _envelope(catalog: Catalog, message: Message, now_ms: int) -> Envelope:
+    """Builds the message's envelope, which lists the workflows that it starts and has no payload."""
     mark = SIGNAL if message.signal else ""
     return Envelope(
         message.name,
@@ -145,6 +147,7 @@ def _receipt_name(message: Message) -> str:
 
 
 def _require_room(used: Counter[str], namespace: str, more: int, limit: int, what: str) -> None:
+    """Raises ResourceExhausted if `more` exceeds the namespace's limit or share, or the fabric's limit."""
     if used[namespace] + more > limit:
         cause = f"namespace {namespace} has reached its limit of {what}"
     elif used[FABRIC] + more > FABRIC_FACTOR * limit:

@@ -166,6 +166,7 @@ def long_waits(state: State, catalog: Catalog, now_ms: int) -> dict[tuple[str, s
 
 
 def _slots(graph: Graph, token: Token) -> int:
+    """Returns how many pool slots the token's step takes, or 0 if it uses no pool."""
     pool = graph.nodes[token.node].pool
     return 0 if pool is None else pool.slots
 

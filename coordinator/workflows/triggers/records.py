@@ -201,6 +201,7 @@ class Name(NamedTuple):
 
 
 def parse(name: str) -> Name | None:
+    """Splits a record's name into its parts, or returns None if it does not begin with `workflow/`."""
     if not name.startswith("workflow/"):
         return None
     _, workflow, first_uid, kind, item = name.split("/", 4)
@@ -208,6 +209,7 @@ def parse(name: str) -> Name | None:
 
 
 def encode(value: Stored) -> str:
+    """Returns the value as deterministic JSON after one character that names the format."""
     return FORMAT + msgspec.json.encode(value, order="deterministic").decode()
 
 
@@ -218,6 +220,7 @@ def decode(data: str, type_: type[S]) -> S:
 
 
 def data_of(state: State, current: WorkflowVersion, kind: str, item: str = "") -> str:
+    """Returns the encoded data of the workflow's record, or "" if there is no such record."""
     found = state.table(EngineRecord).get((current.namespace, record_name(current, kind, item)))
     return "" if found is None else found.data
 

@@ -43,10 +43,12 @@ def schedule_of(version: WorkflowVersion) -> Schedule | None:
 
 
 def state_of(transaction: Transaction, current: WorkflowVersion) -> ScheduleState:
+    """Returns the schedule's state as the transaction sees it, or a new state if none is stored."""
     return Records(transaction, current).get(ScheduleState, SCHEDULE) or ScheduleState()
 
 
 def stored_state(state: State, current: WorkflowVersion) -> ScheduleState:
+    """Returns the schedule's committed state, or a new state if none is stored."""
     data = data_of(state, current, SCHEDULE)
     return decode(data, ScheduleState) if data else ScheduleState()
 
@@ -229,6 +231,7 @@ def _report_due(
 
 
 def _due_times(schedule: Schedule, *, after_ms: int, now_ms: int, limit: int) -> tuple[int, ...]:
+    """Returns up to `limit` times that are due: the oldest if the schedule catches up, else recent ones."""
     if dag_schedules.catches_up(schedule):
         return tuple(itertools.islice(timetable.due_times(schedule, after_ms=after_ms, until_ms=now_ms), limit))
     return timetable.newest_due(schedule, after_ms=after_ms, until_ms=now_ms, limit=UNFINISHED_MAX)[:limit]
@@ -237,6 +240,7 @@ def _due_times(schedule: Schedule, *, after_ms: int, now_ms: int, limit: int) ->
 def _is_catching_up(
     transaction: Transaction, current: WorkflowVersion, schedule: Schedule, state: ScheduleState, live: Collection[int]
 ) -> bool:
+    """Returns whether a schedule that runs all missed times serially has waiting times or late runs."""
     if (schedule.missed, schedule.concurrency) != (MissedRuns.RUN_ALL, ConcurrencyPolicy.FORBID):
         return False
     runs = (transaction.run(current.namespace, run_id) for run_id in itertools.islice(live, UNFINISHED_MAX))

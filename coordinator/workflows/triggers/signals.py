@@ -84,6 +84,7 @@ class Broadcaster:
         return sorted(candidate for candidate in found if candidate >= first)
 
     def _subscriptions(self, run: Run, at: Broadcast, *, buffered: bool) -> list[Token]:
+        """Returns the run's tokens that wait for this signal and that the broadcast has yet to reach."""
         graph, bucket = self._transaction.graph(run), (MESSAGE, *self._topic)
         return [
             token
@@ -93,6 +94,7 @@ class Broadcaster:
         ]
 
     def _deliver(self, run_id: int, event: events.Deliver) -> list[Receiver]:
+        """Sends the signal to one token and returns its receiver, or none if it is gone or refuses."""
         run = self._transaction.run(self._namespace, run_id)
         if run is None or event.token not in run.tokens:  # another catch event of this signal has interrupted it
             return []
@@ -105,6 +107,7 @@ class Broadcaster:
         return [Receiver(workflow, run_id)]
 
     def _start(self, workflow: str, envelope: Envelope, payload: str) -> list[Receiver]:
+        """Starts a run at the workflow's start event for this signal, and returns its receiver or none."""
         current = current_version(self._transaction.state, self._namespace, workflow)
         if current is None or (at := declared(current).messages.get(SIGNAL + self._name)) is None:
             return []

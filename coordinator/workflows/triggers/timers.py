@@ -73,6 +73,7 @@ def _armed(
 
 
 def _start(transaction: Transaction, current: WorkflowVersion, event: StartEvent, due_ms: int) -> None:
+    """Starts the timer's run, or emits a warning event if the start is refused."""
     request = starts.StartRequest(
         current.namespace, current.name, actor=schedules.ACTOR, cause="timer", date_ms=due_ms, at=entry_of(event)
     )

@@ -57,6 +57,7 @@ class AutoscalerLoop(LeaderLoop):
         return self._period_ms / 1000
 
     async def _evaluate_all(self, term: int, *, sample_ms: int) -> None:
+        """Takes one sample, evaluates each active autoscaler with it, and drops the others' histories."""
         state = self._backend.state
         autoscalers = {
             key: scaler for key, scaler in state.table(Autoscaler).items() if not why_inactive(state, scaler)

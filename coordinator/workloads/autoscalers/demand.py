@@ -40,6 +40,7 @@ def steps_of(backend: Backend, autoscaler: Autoscaler) -> int | None:
 
 
 def _count_steps(backend: Backend, autoscalers: Collection[Autoscaler]) -> dict[tuple[str, str], int]:
+    """Returns the number of steps for each namespace and worker type that the autoscalers measure."""
     return backend.worker_steps(
         (scaler.metadata.namespace, metric.worker_type)
         for scaler in autoscalers

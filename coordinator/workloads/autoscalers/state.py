@@ -57,6 +57,7 @@ _KIND: Final = PlainKind(TABLE, "autoscaler", "autoscalers", prepare=_keep_statu
 
 
 def report_autoscaler(t: Transition, command: ReportAutoscaler) -> ApplyResult:
+    """Stores the autoscaler's status, and emits an event if it has scaled; refuses a stale revision."""
     namespace, name = command.namespace, command.name
     before = t.state.table(Autoscaler).get((namespace, name))
     if before is None:

@@ -26,9 +26,11 @@ class ConfigMaps(KindHandlers[ConfigMap, ConfigMapSpec]):
     dotted_names = True
 
     def renderer(self, state: State) -> Callable[[ConfigMap], Message]:
+        """Returns a function that converts a config map, hiding its files if they are hidden Compose values."""
         whole = super().renderer(state)
 
         def render(record: ConfigMap) -> Message:
+            """Converts the config map to its message, and masks its files if its Compose values are hidden."""
             message = whole(record)
             if compose_values.are_hidden(record.metadata):
                 compose_values.hide_files(message)

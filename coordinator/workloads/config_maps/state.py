@@ -38,6 +38,7 @@ TABLE: Final = Table(kind="configmap", record=ConfigMap, field="configmaps", sin
 
 
 def put_config_map(t: Transition, command: PutConfigMap) -> ApplyResult:
+    """Creates or updates a config map within the fabric's limits, and refuses to change immutable data."""
     metadata, spec, configmaps = command.metadata, command.spec, t.state.table(ConfigMap)
     before = configmaps.get((metadata.namespace, metadata.name))
     expect_revision(before, command.expected_revision, resource=f"configmap {metadata.namespace}/{metadata.name}")

@@ -118,6 +118,7 @@ def _with_index(replica: Replica, spec: WorkloadSpec) -> WorkloadSpec:
 
 
 def _granted_paths(state: State, node_id: str) -> tuple[str, ...]:
+    """Returns the sorted host paths that any grant allows on the node."""
     on_node = (
         entry for grant in state.table(HostGrant).values() for entry in grant.spec.nodes if entry.node == node_id
     )

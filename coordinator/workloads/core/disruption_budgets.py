@@ -22,6 +22,7 @@ _HELD_MAX: Final = 20
 
 
 def budget_status(state: State, budget: DisruptionBudget) -> DisruptionBudgetStatus:
+    """Counts the budget's expected, healthy and required replicas, and the disruptions that it allows."""
     expected, healthy = 0, []
     for (namespace, name), record in state.workloads.items():
         if namespace != budget.metadata.namespace or record.spec.type in RUN_TYPES:
@@ -71,11 +72,13 @@ class AllowedDisruptions:
 
 
 def _covers(state: State, budget: DisruptionBudget, replica: Replica) -> bool:
+    """Returns whether the budget's selector matches the replica's labels; replicas of runs never match."""
     record = state.workloads[replica.namespace, replica.workload]
     labels = replica_labels(record.metadata, state.spec_of(replica) or record.spec)
     return not replica.run and selects(budget.spec.selector, labels)
 
 
 def _is_healthy(state: State, replica: Replica) -> bool:
+    """Returns whether the replica is ready, is not stopping, and is on a ready node."""
     ready = replica.status.phase is ReplicaPhase.READY and not replica.stopping
     return ready and state.nodes[replica.node_id].state is NodeState.READY

@@ -26,6 +26,7 @@ def digests_of(record: WorkloadRecord, generation: int | None = None) -> Mapping
 
 
 def digests_of_replica(state: State, replica: Replica) -> Mapping[str, str]:
+    """Returns the pinned digests of the replica's generation, or nothing if its workload is gone."""
     record = state.workloads.get((replica.namespace, replica.workload))
     return {} if record is None else digests_of(record, replica.generation)
 

@@ -144,6 +144,7 @@ def moving_tags(revision: WorkloadRevision) -> set[str]:
 
 
 def is_running(state: State, record: WorkloadRecord) -> bool:
+    """Returns whether any live replica of the workload runs on a ready node."""
     return any(
         replica.status.phase in _RUNS and state.is_ready(replica.node_id) for replica in live_replicas(state, record)
     )

@@ -81,6 +81,7 @@ def _newest(shown: Sequence[JobRun]) -> JobRun | None:
 
 
 def _phase(record: WorkloadRecord, shown: Sequence[JobRun], kept: Sequence[Replica]) -> WorkloadPhase:
+    """Derives a job's or cron's phase from its unfinished runs, or else from its newest run."""
     if record.deleting:
         return WorkloadPhase.TERMINATING
     newest, is_cron = _newest(shown), record.spec.type is WorkloadType.CRON

@@ -88,6 +88,7 @@ def _missing(state: State, record: WorkloadRecord, now_ms: int) -> Iterator[Star
 
 
 def _volume_obstacle(state: State, record: WorkloadRecord, ordinal: int | None) -> str:
+    """Returns why the ordinal's volumes block a placement, or "" if they do not or one is being moved."""
     namespace, workload, spec = record.metadata.namespace, record.metadata.name, record.spec
     held = (state.table(PersistentVolume).get((namespace, name)) for _, name in claims(workload, spec, ordinal))
     if any(volume and undecided(volume) for volume in held):  # a move ends
@@ -110,6 +111,7 @@ def _demand(state: State, record: WorkloadRecord) -> VolumeDemand:
 
 
 def _possible_nodes(state: State, record: WorkloadRecord) -> list[str]:
+    """Returns the eligible nodes, restricted to the node of the workload's volumes if they have one."""
     home = _demand(state, record).node_id
     return [node_id for node_id in eligible_nodes(state, record.metadata, record.spec) if home in ("", node_id)]
 

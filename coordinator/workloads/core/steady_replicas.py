@@ -77,6 +77,7 @@ class Partition:
         self._note(state, now_ms)
 
     def _add(self, replica: Replica) -> None:
+        """Inserts the replica among the steady ones in id order, and updates the counts."""
         self._by_id[replica.id] = replica
         if self.steady and replica.id < self.steady[-1].id:
             insort(self.steady, replica, key=_ID)
@@ -88,6 +89,7 @@ class Partition:
             self.ready.add(replica.id)
 
     def _remove(self, replica_id: str) -> None:
+        """Removes a steady replica, and updates the counts."""
         replica = self._by_id.pop(replica_id)
         del self.steady[bisect_left(self.steady, replica_id, key=_ID)]
         self.by_node[replica.node_id] -= 1

@@ -68,6 +68,7 @@ def _rollout_view(state: State, record: WorkloadRecord) -> RolloutProgress | Non
 
 
 def _describe_preparation(state: State, record: WorkloadRecord, pending: Preparation) -> str:
+    """Describes the preparation, and whether the previous version runs and could start again."""
     text = pending.message or "prepares its new version"
     if not preparation.is_running(state, record):
         return text
@@ -109,6 +110,7 @@ def workload_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
 
 
 def _active_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
+    """Computes the workload's phase, replica counts and message from its replicas, or from its runs."""
     if record.spec.type in RUN_TYPES:
         return run_views.run_status(state, record)
     desired, key = wanted(state, record), (record.metadata.namespace, record.metadata.name)

@@ -16,6 +16,7 @@ _PRECEDENCE: Final = (SleepPhase.CLOSING, SleepPhase.ASLEEP, SleepPhase.WAKING, 
 
 
 def phase_of(record: WorkloadRecord) -> SleepPhase | None:
+    """Returns the workload's sleep phase, or None if it has no sleep state or is being deleted."""
     return None if record.sleep is None or record.deleting else record.sleep.phase
 
 

@@ -33,6 +33,7 @@ _QUERIES: Final = {
 
 class LastLinesHandlers(BaseHandlers):
     async def GetLastLines(self, request: pb.GetLastLinesRequest, context: object) -> pb.GetLastLinesResponse:
+        """Returns the unexpired last log lines of one replica, or of a workload's replicas."""
         if bool(request.replica_id) == bool(request.workload):
             raise InvalidArgument("name either a replica or a workload", reason="BadRequest")
         backend, field = self._backend, "replica_id" if request.replica_id else "workload"
@@ -44,6 +45,7 @@ class LastLinesHandlers(BaseHandlers):
         return pb.GetLastLinesResponse(items=[to_proto(lines, pb.LastLines) for lines in kept])
 
     async def SaveLastLines(self, request: pb.SaveLastLinesRequest, context: object) -> pb.SaveLastLinesResponse:
+        """Stores the last log lines of the calling node's own replicas, and deletes expired rows."""
         backend, sent = self._backend, [from_proto(item, LastLines) for item in request.items]
         if len(sent) > ITEMS_PER_CALL or any(map(_is_too_long, sent)):
             raise InvalidArgument(f"a call may have {ITEMS_PER_CALL} texts of 4 KiB", reason="BadReport")

@@ -31,6 +31,7 @@ class RecordLastLines(Command):
 
 
 def record_last_lines(t: Transition, command: RecordLastLines) -> ApplyResult:
+    """Deletes the rows of the expired replicas, and writes the items with the current time."""
     for replica_id in command.expired:
         t.rows.append(DeleteRange(LAST_LINES, (replica_id,), (replica_id + " ",)))
     for item in command.items:

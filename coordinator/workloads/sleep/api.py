@@ -33,6 +33,7 @@ class SleepService:
         self._backend = backend
 
     async def GetTraffic(self, request: pb.GetTrafficRequest, context: object) -> pb.GetTrafficResponse:
+        """Returns a sleep group's idle limit and, for operators, the recent clients that its nodes report."""
         state, namespace = self._backend.state, access.namespace_or_default(request.namespace)
         names, groups = set(request.workloads[:_WORKLOADS_MAX]), groups_of(state, Selection(state))
         group = next((known for known in groups if known.namespace == namespace and names & set(known.names)), None)

@@ -27,6 +27,7 @@ class ConnectedFabric:
     backend: Backend
 
     async def idle_ms(self, node_id: str, question: IdleOpen) -> int:
+        """Asks the node over a channel how long the replicas have been idle, or raises DeadlineExceeded."""
         idle_ms, opening = 0, OpenChannel(idle=question)
         try:
             async with asyncio.timeout(_TIMEOUT_S), await self.backend.hub.open_channel(node_id, opening) as channel:

@@ -59,6 +59,7 @@ class Group:
 
 
 def groups_of(state: State, selection: Selection) -> list[Group]:
+    """Returns the workloads that may sleep, grouped by app, each group with its first obstacle."""
     scalers = {(key[0], scaler.spec.workload): scaler for key, scaler in state.table(Autoscaler).items()}
     members: defaultdict[tuple[str, str, str], dict[WorkloadKey, int]] = defaultdict(dict)
     for key, record in state.workloads.items():
@@ -98,6 +99,7 @@ class _Surroundings:
     """Indexes one state by workload."""
 
     def __init__(self, state: State, selection: Selection) -> None:
+        """Indexes each workload's services and dependents, and finds a ready node whose agent is too old."""
         self._state, self._selection = state, selection
         selection.follow(state)
         self._services: defaultdict[WorkloadKey, list[Service]] = defaultdict(list)
@@ -116,6 +118,7 @@ class _Surroundings:
         return tuple(by_name[name] for name in sorted(by_name))
 
     def obstacles(self, keys: Sequence[WorkloadKey], app_name: str) -> Iterator[str]:
+        """Yields each reason why these workloads may not go to sleep."""
         state = self._state
         if self._old_node:
             yield f"the agent of node {self._old_node} cannot hold connections; upgrade it"

@@ -74,6 +74,7 @@ def _public(reference: str) -> str:
 
 
 def _read(file: str) -> bytes:
+    """Returns the bytes of the file, or of stdin for `-`; an OS error raises InvalidArgument."""
     try:
         return sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
     except OSError as error:

@@ -141,6 +141,7 @@ class DockerProject:
         self._bind(service, mount, top, may_create=name not in self._archived)
 
     def _bind(self, service: str, mount: VolumeMount, top: PurePosixPath, *, may_create: bool) -> None:
+        """Adds a bind mount of the volume's directory to the service, by a path relative to the project."""
         source = "./" + posixpath.relpath(f"/{inside(top, mount.sub_path)}", f"/{self._home}")
         self._mount(service, mount, type="bind", source=source, bind={"create_host_path": may_create})
 

@@ -105,6 +105,7 @@ def export(
 def files_of(
     source: app_pb2.AppSource, manifests: Mapping[str, object], *, has_variables: bool
 ) -> dict[PurePosixPath, File]:
+    """Returns the export's files by path: the sources, `resources.yaml`, and any variables."""
     from cloudless.ctl.commands.app.docker_project import VARIABLES, File, inside
     from cloudless.manifest.foreign.compose.files.dotenv import dotenv
 
@@ -163,6 +164,7 @@ def _docker_project(
     workloads: Sequence[Workload],
     volumes: Sequence[str],
 ) -> DockerProject | None:
+    """Builds the project for Docker from a Compose revision; None for other or incomplete sources."""
     from cloudless.console.projects import app_source
     from cloudless.ctl.commands.app.docker_project import DockerProject
     from cloudless.manifest.foreign.compose.files.model import load_model

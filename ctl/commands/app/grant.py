@@ -139,6 +139,7 @@ def _stored(app: App, name: str) -> tuple[hostgrant_pb2.HostGrant, dict[str, Nod
 def _put_grant(
     app: App, stored: hostgrant_pb2.HostGrant, entries: Iterable[NodeGrant]
 ) -> hostgrant_pb2.PutHostGrantResponse:
+    """Replaces the stored grant's node entries with these, if its revision is unchanged."""
     from cloudless.api.v1.convert import to_proto
 
     spec = hostgrant_pb2.HostGrantSpec(nodes=[to_proto(entry, types_pb2.NodeGrant) for entry in entries])

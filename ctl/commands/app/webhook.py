@@ -67,6 +67,7 @@ def _ingress_name(name: str) -> str:
 
 
 def _stored_ingress(app: App, name: str) -> ingress_pb2.Ingress | None:
+    """Fetches the ingress of the named app's webhook, or returns None if there is none."""
     with suppress(NotFound):
         request = ingress_pb2.GetIngressRequest(namespace=app.namespace, name=_ingress_name(name))
         return rpc.GetIngress(app.client, request).ingress

@@ -230,6 +230,7 @@ def _bundle(name: str) -> bytes:
 
 
 def _parse_anchor(text: str) -> tuple[int, str]:
+    """Parses `SEQ:HASH` into the sequence number and the hash, or raises a usage error."""
     found = re.fullmatch(r"([0-9]{1,18}):([0-9a-f]{64})", text)
     if found is None:
         raise usage(f"--anchor: {text!r} is not of the form SEQ:HASH", "use the anchor that `audit verify` printed")

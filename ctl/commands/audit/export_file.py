@@ -76,6 +76,7 @@ def read(file: BinaryIO) -> Iterator[Item]:
 
 
 def _parse(data: bytes) -> Item:
+    """Parses one line into a header, checkpoint or record; raises ValueError unless it fits exactly."""
     if len(data) > LINE_BYTES_MAX:
         raise ValueError(f"it is longer than {LINE_BYTES_MAX} bytes")
     pairs = json.loads(data, object_pairs_hook=tuple)

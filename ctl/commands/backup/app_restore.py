@@ -66,6 +66,7 @@ class AppRestore:
     shortfalls: list[CloudlessError] = field(default_factory=list)  # what it lacks, although it is applied
 
     def __post_init__(self) -> None:
+        """Reads the app's backup, moves it to the target namespace, and annotates it as restored."""
         self.name = self.stored.about.source
         self._backup = _move_to_namespace(app_copies.read(self.stored.root()), self.app.namespace)
         self._backup.metadata.annotations[RESTORED_FROM] = str(self.stored.about.source_created_at_ms)
@@ -327,12 +328,14 @@ def _dry_run_copy(request: app_pb2.ApplyAppRequest) -> app_pb2.ApplyAppRequest:
 
 
 def _move_to_namespace(backup: AppBackup, namespace: str) -> AppBackup:
+    """Sets the namespace of the backup and of all its resources in place, and returns the backup."""
     for resource in (backup, *_namespaced_resources(backup)):
         resource.metadata.namespace = namespace
     return backup
 
 
 def _namespaced_resources(backup: AppBackup) -> Iterator[Any]:
+    """Yields the backup's volumes, workloads, schedules and other resources, except stored references."""
     yield from (*backup.volumes, *backup.workloads, *backup.schedules)
     for resource in (*backup.content.resources, *backup.resources):
         if (which := resource.WhichOneof("resource")) not in (None, "stored"):

@@ -197,6 +197,7 @@ class _Uploads:
     """
 
     def __init__(self, client: Any, bucket: str, contents: Iterator[bytes | None], present: Counter[str]) -> None:
+        """Stores its arguments, and registers hooks on the client that pass stored headers unchanged."""
         self._client, self._bucket, self._contents, self._present = client, bucket, contents, present
         self._taken: list[str] = []
         self.damaged: list[Version] = []  # those that were left out
@@ -264,6 +265,7 @@ class _Uploads:
             self._taken.append(version.key)
 
     def _write_in_parts(self, key: dict[str, str], parts: Iterator[bytes], headers: Any, condition: Any) -> None:
+        """Uploads the parts as one conditional multipart upload, which it aborts on any failure."""
         client = self._client
         upload = key | {"UploadId": client.create_multipart_upload(**key, Headers=headers)["UploadId"]}
         try:

@@ -130,6 +130,7 @@ def _subtree(entries: Sequence[Entry], path: str) -> list[Entry]:
 
 
 def _extract_bucket(app: App, stored: Stored, directory: str, prefix: str) -> Report | None:
+    """Writes the snapshot's current objects with the prefix as files, and raises if some are damaged."""
     from cloudless.backups.repository import object_files, object_list
     from cloudless.ctl.commands.backup.bucket_restore import refuse_incomplete
 

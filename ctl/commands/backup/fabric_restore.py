@@ -95,6 +95,7 @@ def remove_lost_nodes(app: App) -> None:
 
 
 def _is_lost(volume: volume_pb2.PersistentVolume) -> bool:
+    """Returns whether the volume is Lost, and is neither a copy nor a kept earlier version."""
     status = volume.status
     return status.phase == volume_pb2.VOLUME_PHASE_LOST and not (status.copy_of or status.kept_from)
 
@@ -209,6 +210,7 @@ class FabricRestore:
         bucket_restore.restore(app, stored, name, gateway=self.gateway)
 
     def _restore_volume(self, volume: volume_pb2.PersistentVolume, history: list[Stored]) -> None:
+        """Restores the volume from its newest suitable snapshot; raises NotFound if it has none."""
         app, name = self.app, volume.metadata.name
         if history:
             work = VolumeRestore(app, self.at, self._newest(history), name, include_deleted=self.include_deleted)

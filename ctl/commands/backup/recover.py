@@ -208,6 +208,7 @@ def read_key(file: str) -> RecoveryKey:
 
 
 def _refuse_key_as_argument(*arguments: str) -> None:
+    """Raises a usage error if an argument looks like a recovery key and is not an existing file."""
     if any(arg.upper().startswith("CLRK1-") and not Path(arg).is_file() for arg in arguments):
         raise usage("the recovery key is not an argument", "enter it at the prompt, or name its file with --key-file")
 

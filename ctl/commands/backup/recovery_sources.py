@@ -95,6 +95,7 @@ class DirectorySource:
     address = ""
 
     def __init__(self, path: Path) -> None:
+        """Lists the recovery files and reads the card in the directory or its `recovery` subdirectory."""
         self._path, self.label = path / "recovery" if (path / "recovery").is_dir() else path, str(path)
         if not self._path.is_dir():
             raise NotFound(f"directory {path} does not exist", reason="NoSuchFile")

@@ -96,6 +96,7 @@ def _merge(policy: volume_pb2.SnapshotPolicy, given: volume_pb2.SnapshotPolicy) 
 
 
 def _describe_policy(policy: Any) -> str:
+    """Returns an indented line with the policy's schedule, retention and any external destination."""
     outside = location_of(policy.destination)
     parts = [f"at '{policy.schedule}' {policy.time_zone or 'UTC'}", f"keeps {counted(policy.keep or KEEP, 'snapshot')}"]
     return "  " + "; ".join(parts + ([f"to {outside}, with secret {policy.destination.secret}"] if outside else []))
@@ -178,5 +179,6 @@ def _history_ms(policy: volume_pb2.SnapshotPolicy, now_ms: int) -> int:
 
 
 def _rough_duration(ms: int) -> str:
+    """Returns the time in the largest unit of which it has at least two, or else "a minute"."""
     units = (("day", _DAY_MS), ("hour", 3_600_000), ("minute", 60_000))
     return next((counted(ms // size, unit) for unit, size in units if ms >= 2 * size), "a minute")

@@ -104,6 +104,7 @@ def _machine_rows(answer: pb.GetBackupStatusResponse) -> Iterator[tuple[str, str
 
 
 def _loss_rows(machine: pb.MachineLoss) -> Iterator[tuple[str, str, str]]:
+    """Yields a (machine, data, description) row for each loss, naming the machine only in the first."""
     lines = [(_title(loss), loss.description) for loss in machine.losses] or [("-", "no data")]
     if machine.omitted_losses:
         lines.append((f"and {machine.omitted_losses:,} more", " "))

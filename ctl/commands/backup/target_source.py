@@ -81,6 +81,7 @@ def find(
 
 
 def _password_opens(objects: S3Directory, copy: Copy, password: str) -> bool:
+    """Returns whether the password decrypts the first block of the copy, which it downloads."""
     try:
         return bool(next(remote.decrypt(objects.download(copy.name), password)))
     except Corrupt:

@@ -144,6 +144,7 @@ def _row(key: bucket_pb2.BucketKey, now_ms: int, *, active: bool) -> tuple[str, 
 
 
 def _plain(key: bucket_pb2.BucketKey) -> dict[str, object]:
+    """Returns the access key's fields, without its secret, as a dictionary for JSON or YAML."""
     return {
         "accessKeyId": key.id,
         "namespace": key.namespace,

@@ -52,11 +52,13 @@ def below(root: str, key: str) -> Iterator[Target]:
 
 
 def make_directory(root: str, key: str) -> None:
+    """Creates the directory for the key below the root with its parents, refusing an unsafe key."""
     with _descended(root, _safe_path_parts(key)):
         pass
 
 
 def _safe_path_parts(key: str) -> list[str]:
+    """Splits the key into path components, and raises OSError if it is no safe relative path."""
     parts = key.split("/")
     if "\0" in key or any(part in ("", ".", "..") for part in parts):
         raise OSError(errno.EINVAL, "its key is not a relative path; copy it separately, to a file name of your choice")
@@ -67,6 +69,7 @@ def _safe_path_parts(key: str) -> list[str]:
 
 @contextlib.contextmanager
 def _open_directory(path: str) -> Iterator[Directory]:
+    """Provides a descriptor of the directory for a block, or just its path on systems without POSIX."""
     if not portable.POSIX:
         yield path
         return

@@ -53,6 +53,7 @@ def ls(
 
 
 def _listing(client: Any, place: Location, *, recursive: bool) -> Iterator[dict[str, Any]]:
+    """Yields a dictionary for each object, and each folder unless recursive, sorted within each page."""
     for page in pages(client, "list_objects_v2", place.bucket, place.key, **({} if recursive else {"Delimiter": "/"})):
         items = [{"key": entry["Prefix"], "folder": True} for entry in page.get("CommonPrefixes", ())]
         for entry in page.get("Contents", ()):
@@ -118,6 +119,7 @@ def _deletion_batches(
 
 
 def _delete(client: Any, bucket: str, batch: list[dict[str, str]]) -> None:
+    """Deletes the listed objects, unprintable keys one by one; raises FailedPrecondition if any stays."""
     plain = []
     for entry in batch:
         if entry["Key"].isprintable():
@@ -134,6 +136,7 @@ def _delete(client: Any, bucket: str, batch: list[dict[str, str]]) -> None:
 
 
 def _abort_uploads(client: Any, place: Location, *, recursive: bool) -> int:
+    """Aborts the unfinished multipart uploads of the key or below the folder, and returns their count."""
     count = 0
     for page in pages(client, "list_multipart_uploads", place.bucket, place.folder if recursive else place.key):
         for upload in page.get("Uploads", ()):

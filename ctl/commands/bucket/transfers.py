@@ -42,6 +42,7 @@ class Job:
             future.meta.provide_object_etag(self.etag)
 
     def on_progress(self, bytes_transferred: int, **_: Any) -> None:
+        """Adds the newly transferred bytes to the job's count, under its lock."""
         with self._lock:
             self.done_bytes += bytes_transferred
 
@@ -93,6 +94,7 @@ class Transfers:
             self._open.pop().resources.close()
 
     def note(self, text: str) -> None:
+        """Clears the progress line, and prints the note."""
         self._progress.clear()
         self._app.note(text)
 
@@ -130,6 +132,7 @@ class Transfers:
         self._open.popleft()
 
     def _show(self, job: Job) -> None:
+        """Updates the progress line with the totals so far and this job's percentage."""
         total = rough_bytes(self.copied_bytes + sum(active.done_bytes for active in self._open))
         share = f" {100 * job.done_bytes // job.size_bytes}%" if job.size_bytes else ""
         self._progress.show(f"{total} copied, {self.copied} done;{share} {job.name}")

@@ -81,6 +81,7 @@ def _of_registry(section: Any, registry: str) -> dict[str, object]:
 
 
 def _config_paths(environment: Mapping[str, str]) -> list[Path]:
+    """Returns the possible paths of Docker's and Podman's login files in order, existing or not."""
     places = (
         ("REGISTRY_AUTH_FILE", ""),
         ("DOCKER_CONFIG", "config.json")
@@ -93,6 +94,7 @@ def _config_paths(environment: Mapping[str, str]) -> list[Path]:
 
 
 def _read_config(file: Path) -> dict[str, object]:
+    """Returns the file's JSON object, or {} if it is missing or blank; raises if unreadable or invalid."""
     try:
         with file.open("rb") as opened:
             data = opened.read(CONFIG_BYTES_MAX + 1)
@@ -106,6 +108,7 @@ def _read_config(file: Path) -> dict[str, object]:
 
 
 def _parse_json_object(data: bytes) -> dict[str, object] | None:
+    """Returns the decoded JSON object, or None if the data is too large, invalid or no object."""
     try:
         found = json.loads(data) if len(data) <= CONFIG_BYTES_MAX else None
     except (ValueError, RecursionError):

@@ -138,6 +138,7 @@ def down(
 
 
 def _delete(app: App, targets: Sequence[Name]) -> None:
+    """Deletes each named resource in the namespace, ignoring those that are already gone."""
     for kind, name in targets:
         remove = resources.find(kind.lower()).delete
         assert remove is not None

@@ -87,10 +87,12 @@ def exec_(
 
 
 def without_separator(program: Sequence[str]) -> Sequence[str]:
+    """Returns the command's words without a leading `--`."""
     return program[1:] if program and program[0] == "--" else program
 
 
 def has_terminal() -> bool:
+    """Returns whether both stdin and stdout are terminals."""
     return sys.stdin.isatty() and sys.stdout.isatty()
 
 

@@ -63,6 +63,7 @@ def stop(app: App, guests: Sequence[Service], *, grace_ms: int, timeout_ms: int)
 
 
 def _has_stopped(app: App, guest: Service) -> bool:
+    """Returns whether the guest's container has exited or was stopped in all unfinished replicas."""
     return all(
         container.state == "exited" or (container.state, container.reason) == ("waiting", STOPPED_BY_USER)
         for replica in list_replicas(app, namespace=guest.key[0], workload=guest.key[1])

@@ -181,6 +181,7 @@ def _state(replica: types_pb2.Replica, container: types_pb2.ContainerStatus) -> 
 
 
 def _describe_port(port: PublishedPort) -> str:
+    """Formats the port as Docker does, `[ADDRESS:]PORT->TARGET/protocol`."""
     where = host_port(port.address, port.port) if port.address else port.port  # not every user may list nodes
     return f"{where}->{port.target_port}/{port.protocol.lower()}"
 

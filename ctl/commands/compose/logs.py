@@ -181,6 +181,7 @@ class ServiceLogs:
         return found
 
     def _reader(self, service: Service, number: int, replica: Any, *, follow: bool, tail: int) -> plain.LogReader:
+        """Returns a reader of one replica's log, with archived lines and any aligned `service-N |` prefix."""
         request = plain.request_of(replica, container=service.container, follow=follow, tail=tail)
         request.since_ms = self.since_ms
         width = max(len(other.name) for other in self.services) + len("-1 ")

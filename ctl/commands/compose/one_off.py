@@ -115,6 +115,7 @@ def with_lease(spec: s.WorkloadSpec, elapsed_ms: int) -> s.WorkloadSpec:
 
 
 def create(app: App, metadata: s.Metadata, spec: s.WorkloadSpec) -> None:
+    """Creates the one-off workload on the coordinator, without waiting for it."""
     _send_workload(app, rpc.CreateWorkload, metadata, spec)
 
 
@@ -147,6 +148,7 @@ def leased(app: App, metadata: s.Metadata, spec: s.WorkloadSpec) -> Iterator[Non
 
 
 def _send_workload(app: App, method: Unary[Any, Any], metadata: s.Metadata, spec: s.WorkloadSpec) -> None:
+    """Calls the RPC with the workload's metadata and spec, and discards the response."""
     request = method.request()
     convert.fill(metadata, request.metadata)
     convert.fill(spec, request.spec)

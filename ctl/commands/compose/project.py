@@ -77,6 +77,7 @@ class Project:
 
     @cached_property
     def model(self) -> ComposeModel:
+        """Loads the project's Compose model, raising on its problems, and learns its volumes' names."""
         from cloudless.manifest.foreign.compose.files.model import load_model
 
         model, problems = load_model(
@@ -141,6 +142,7 @@ class Project:
 
     @cached_property
     def name(self) -> str:
+        """Returns the project's name from its files, or without any from the flag or COMPOSE_PROJECT_NAME."""
         if self.has_file:
             return self.model.name
         return self.settings.project_name or self._app.environment["COMPOSE_PROJECT_NAME"]

@@ -132,6 +132,7 @@ def check_health(app: App, workload: types_pb2.Workload) -> None:
 
 
 def has_started(workload: types_pb2.Workload, replicas: Sequence[types_pb2.Replica]) -> bool:
+    """Returns whether the workload is available, awaits a command, or its desired replicas have run."""
     stopped = {
         container.name
         for replica in replicas

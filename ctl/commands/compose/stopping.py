@@ -189,6 +189,7 @@ def _report(app: App, word: str) -> Callable[[Any], None]:
 
 
 def _stop(app: App, project: Project, services: Sequence[Service], *, grace_ms: int, erase_data: bool) -> None:
+    """Notes which other services stop along with these, and then stops the services."""
     guests.note_others(
         app, project, [service for service in services if service not in guests.without_host(services)], "stops"
     )
@@ -196,6 +197,7 @@ def _stop(app: App, project: Project, services: Sequence[Service], *, grace_ms: 
 
 
 def _stop_guests(app: App, services: Sequence[Service], grace_ms: int) -> None:
+    """Stops the guests' containers, and waits up to their longest grace period plus a margin."""
     longest_ms = grace_ms or max(service.workload.spec.termination.grace_period_ms for service in services)
     guests.stop(app, services, grace_ms=grace_ms, timeout_ms=longest_ms + _STOP_MARGIN_MS)
 

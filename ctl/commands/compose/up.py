@@ -223,6 +223,7 @@ def up(
 
 
 def _note_routes_that_are_down(app: App, project: Project) -> None:
+    """Prints a note for each of the project's routes whose service is down, with how to start it."""
     down = {way.address: way.taken_down for way in ways_in(app, *project.key) if way.taken_down}
     for address, service in down.items():
         remedy = f"to start it: {project.command_to_start(service)}"
@@ -274,6 +275,7 @@ def restricted(
 
 
 def _print_changes(app: App, answer: app_pb2.ApplyAppResponse, *, dry_run: bool, restarts: bool, files: bool) -> None:
+    """Prints a line for each changed resource, or one summary for the app if there is none to show."""
     changes = [(change.kind, change.name, change.changed) for change in answer.changes]
     lines = list(change_lines(changes, verbose=app.settings.verbose))
     if not (lines or restarts):

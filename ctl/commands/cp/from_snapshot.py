@@ -24,6 +24,7 @@ class _Reading:
         self.error: CloudlessError | None = None
 
     def pieces(self) -> Iterator[bytes]:
+        """Yields the snapshot path's data, storing any error, which it raises unless it is FilesDamaged."""
         messages, cancel = rpc.ReadSnapshotPath(self._app.client, self._request)
         try:
             yield from (message.data for message in messages)

@@ -301,6 +301,7 @@ class CopyCall:
         return self._require_report(report if whole else None)
 
     def _require_report(self, report: session_pb2.CopyReport | None) -> session_pb2.CopyReport:
+        """Returns the report, and raises Unavailable if the copy ended without one."""
         if report is None:
             raise Unavailable("the copy ended without a result", reason="CopyInterrupted")
         return report
@@ -336,6 +337,7 @@ class _Meter:
 
 
 def note_left_out(app: App, report: Report) -> None:
+    """Prints a warning for each entry that was not copied, and the number of unlisted ones."""
     for line in report.left_out:
         app.note(f"warning: not copied: {table.safe(line)}")  # names may contain newlines
     if report.left_out_count > len(report.left_out):
@@ -364,6 +366,7 @@ def _framed(pieces: Iterator[bytes]) -> Iterator[bytes]:
 
 
 def _stdin() -> Iterator[bytes]:
+    """Yields standard input in chunks of bytes until it ends."""
     while data := sys.stdin.buffer.read(FRAME_BYTES):
         yield data
 

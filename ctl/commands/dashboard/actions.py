@@ -73,6 +73,7 @@ class ActionScreen(Screen[None]):
                 banner.update(text)
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
+        """Returns whether the action applies to the selected resource's kind; other actions always do."""
         if action not in _FOR:
             return True
         return self.target is not None and self.target[0] in _FOR[action]
@@ -100,6 +101,7 @@ class ActionScreen(Screen[None]):
             )
 
     def action_scale(self) -> None:
+        """Prompts for a replica count, and then scales the selected workload to it."""
         workload = self._target_item()
         namespace, name = workload.metadata.namespace, workload.metadata.name
 
@@ -112,6 +114,7 @@ class ActionScreen(Screen[None]):
         self.app.push_screen(CountPrompt(question, workload.spec.replicas, most=REPLICAS_MAX), scale)
 
     def action_restart(self) -> None:
+        """Asks for confirmation, and then restarts the selected workload."""
         workload = self._target_item()
         namespace, name = workload.metadata.namespace, workload.metadata.name
         what = "and its next run uses a new generation" if status.has_runs(workload) else "as in a rollout"
@@ -123,6 +126,7 @@ class ActionScreen(Screen[None]):
         )
 
     def action_drain(self) -> None:
+        """Asks for confirmation, and then cordons and drains the selected node."""
         view = self._target_item()
         self._confirm(
             f"Drain {view.node.id}?",
@@ -139,6 +143,7 @@ class ActionScreen(Screen[None]):
         self._write(f"cordon node/{name}", rpc.UpdateNode, request)
 
     def action_uncordon(self) -> None:
+        """Uncordons the selected node and ends its drain, without asking."""
         name = self._target_item().node.id
         request = control_pb2.UpdateNodeRequest(id=name, cordoned=False, draining=False)
         self._write(f"uncordon node/{name}", rpc.UpdateNode, request)

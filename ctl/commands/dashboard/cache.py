@@ -26,6 +26,7 @@ Key = tuple[str, str]  # namespace (empty where names are unique without it), na
 
 
 def key_of(resource: Resource, item: Message | None) -> Key:
+    """Returns the item's (namespace, name), in which only a workload's namespace is filled in."""
     return resource.namespace(item) if resource is WORKLOAD else "", resource.name(item)
 
 
@@ -55,6 +56,7 @@ class ResourceCache:
             self._named[resource.plural] = set()
 
     def put(self, resource: Resource, item: Message) -> None:
+        """Stores the item and bumps its kind's version, dropping the oldest event beyond the limit."""
         with self._lock:
             key, table = key_of(resource, item), self._tables[resource.plural]
             table[key] = item

@@ -78,6 +78,7 @@ class DetailScreen(ActionScreen):
         return self._resource, self._item
 
     def action_logs(self) -> None:
+        """Opens the logs of the selected replica, or of the screen's own resource if none is selected."""
         selected = self.query_one(Listing).selected if self._has_replicas else None
         if selected is None:
             super().action_logs()
@@ -109,6 +110,7 @@ class DetailScreen(ActionScreen):
             )
 
     def _update_title(self, at: TableContext, *, gone: bool) -> None:
+        """Sets the title to the resource's name with its state or "gone", if that has changed."""
         fields = BY_KIND[self._resource.plural].fields[1:3]
         state = "gone" if gone else "  ".join(filter(None, (field.cell(self._item, at) for field in fields)))
         text = table.safe(f"{self._resource.full_name(self._item)}  {state}")
@@ -117,6 +119,7 @@ class DetailScreen(ActionScreen):
             title.update(text)
 
     def _refresh_replicas(self, at: TableContext) -> None:
+        """Reloads the list of this resource's replicas if the cache has changed, and else repaints it."""
         listing, version = self.query_one(Listing), self.app.cache.version(*REPLICAS.depends)
         if version == self._shown:
             listing.repaint(at)

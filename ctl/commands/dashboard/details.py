@@ -30,6 +30,7 @@ def text(app: App, resource: Resource, item: Message, replicas: Sequence[types_p
 
 
 def _lines(app: App, resource: Resource, item: Any, replicas: Sequence[types_pb2.Replica]) -> Iterator[str]:
+    """Yields the resource's description, with placement and events or a node's scheduling, and errors."""
     if resource is WORKLOAD:
         now_ms, namespace, name = app.clock.now_ms(), item.metadata.namespace, item.metadata.name
         yield from _or_error(lambda: placement.lines(name, "", placement.ask(app, namespace, name)))
@@ -52,6 +53,7 @@ def _or_error(lines: Any) -> Iterator[str]:
 
 
 def error_lines(error: CloudlessError) -> Iterator[str]:
+    """Yields the sanitized `error:` line, and a `hint:` line if the error has a remedy."""
     yield sanitize(f"error: {error.message or error.reason}")
     if error.remedy:
         yield sanitize(f"hint: {error.remedy}")

@@ -60,6 +60,7 @@ class CountPrompt(ModalScreen[int | None]):
             yield Static("[b]Enter[/b] scale   [b]Esc[/b] cancel", classes="keys")
 
     def on_input_submitted(self, event: Input.Submitted) -> None:
+        """Dismisses the dialog with the entered count, or shows a message if it is out of range."""
         if event.value.isdecimal() and int(event.value) <= self._most:
             self.dismiss(int(event.value))
         else:

@@ -65,6 +65,7 @@ class Feeds:
             thread.start()
 
     def stop(self) -> None:
+        """Stops all watches and the pulse, and waits a limited time for each thread."""
         self._stopped.set()
         self._hurry.set()
         self._reopen()
@@ -173,6 +174,7 @@ class _ResourceWatch(_Watch):
     """Watches nodes, workloads or replicas."""
 
     def _follow(self) -> None:
+        """Applies one watch stream to the cache, resuming from the last revision or else listing anew."""
         resource, cache = self._resource, self._cache
         watch = resource.watch
         assert watch is not None
@@ -197,6 +199,7 @@ class _EventWatch(_Watch):
     _sequence: int | None = None  # the last sequence seen in entry `_revision`; None: all of them
 
     def _follow(self) -> None:
+        """Loads recent events unless it can resume, and then adds each streamed event to the cache."""
         if not self._revision:
             request = control_pb2.ListEventsRequest(all_namespaces=True, limit=EVENTS_FIRST)
             answer = rpc.ListEvents(self._client, request)

@@ -116,6 +116,7 @@ class Listing(ScrollView, can_focus=True):
         return [table.safe(field.cell(item, self._at)) for field in self._fields]
 
     def _visible_cells(self) -> list[list[str]]:
+        """Returns the cell texts of the rows that are currently on screen, without the header."""
         first = self.scroll_offset.y
         return [self._cells(item) for item in self._items[first : first + max(self.size.height - 1, 0)]]
 
@@ -140,6 +141,7 @@ class Listing(ScrollView, can_focus=True):
         self._scroll_to_cursor()
 
     def render_line(self, y: int) -> Strip:
+        """Renders one screen line: the header at 0, an item's row, or the text for an empty list."""
         width, base = self.size.width, self.rich_style
         if y == 0:
             cells = [field.header for field in self._fields]
@@ -161,6 +163,7 @@ class Listing(ScrollView, can_focus=True):
         return Strip(segments).adjust_cell_length(width, line)
 
     def action_move(self, by: int) -> None:
+        """Moves the cursor by this many rows within the list, and scrolls it into view."""
         self._cursor = min(max(self._cursor + by, 0), max(len(self._items) - 1, 0))
         self._remember()
         self._scroll_to_cursor()
@@ -175,6 +178,7 @@ class Listing(ScrollView, can_focus=True):
             self.post_message(self.Opened())
 
     def on_click(self, event: Click) -> None:
+        """Moves the cursor to the clicked row, and opens it on a double click."""
         row = self.scroll_offset.y + event.y - 1
         if event.y == 0 or row >= len(self._items):
             return

@@ -71,6 +71,7 @@ class LogScreen(Screen[None]):
             threading.Thread(target=self._read, args=(reader, prefix), daemon=True).start()
 
     def on_unmount(self) -> None:
+        """Stops all log readers when the screen closes."""
         for reader in self._readers:
             reader.stop()
 

@@ -69,6 +69,7 @@ class Overview(ActionScreen):
 
     @property
     def target(self) -> tuple[Resource, Any] | None:
+        """Returns the resource type and the item under the cursor, or None if nothing is selected."""
         selected = self.query_one(Listing).selected if self.is_mounted else None
         return None if selected is None else (self._view.resource, selected)
 
@@ -77,6 +78,7 @@ class Overview(ActionScreen):
         return self._view is NODES
 
     def tick(self) -> None:
+        """Rebuilds the list if the cache, view or filter has changed, else repaints; updates the counts."""
         super().tick()
         cache, listing, view = self.app.cache, self.query_one(Listing), self._view
         at = TableContext(self.app.ctl.clock.now_ms(), cache.away())
@@ -132,6 +134,7 @@ class Overview(ActionScreen):
         self.query_one("#tabs", Static).update(line)
 
     def action_view(self, kind: str) -> None:
+        """Switches the list to this kind of resource, and clears the filter."""
         self._view = BY_KIND[kind]
         self.query_one("#filter", Input).value = ""
         self._close()
@@ -201,6 +204,7 @@ class Overview(ActionScreen):
             self.notify(f"`cloudlessctl get {kind}` shows {kind}", severity="warning", markup=False)
 
     def on_listing_opened(self) -> None:
+        """Opens the detail screen of the selected resource."""
         from cloudless.ctl.commands.dashboard.detail_screen import DetailScreen
 
         assert self.target is not None

@@ -75,6 +75,7 @@ class Dashboard(Terminal[None]):
         self._rests_until_ms = 0
 
     def on_mount(self) -> None:
+        """Starts the feeds, shows the overview, and starts the refresh timer."""
         self.feeds.start()
         self.push_screen(Overview(self._first, self.namespace))
         self.set_interval(TICK_S, self.tick)

@@ -59,6 +59,7 @@ def rollout(workload: types_pb2.Workload) -> str:
 
 
 def _status_message(replica: types_pb2.Replica) -> str:
+    """Returns the replica's message, else a container's, else why it is not placed, or ""."""
     waiting = [container.message for container in replica.status.containers if container.message]
     status = replica.status.message or (waiting[0] if waiting else "")
     return str(status or ("" if replica.node_id else replica.placement.summary))

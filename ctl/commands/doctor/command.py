@@ -247,6 +247,7 @@ def _ask(app: App, address: str) -> StatusReply:
 
 
 def _check_reachable(asked: list[StatusReply]) -> list[Diagnosis]:
+    """Returns an OK naming the coordinators that answered, and a problem for each that did not."""
     found = []
     views = [view.coordinator for reply in asked if reply.status is not None for view in reply.status.coordinators]
     ids = {address: known.id for known in views for address in known.api_addresses}

@@ -36,6 +36,7 @@ _OF_KINDS: Final = {"backup": "backups", "storage": "object store", "bucket": "o
 
 
 def findings_of(facts: Facts) -> list[Diagnosis]:
+    """Returns OK lines for clean subjects, then the diagnoses of all problems, DNS and protection."""
     by_check: dict[str, list[Problem]] = {}
     for problem in find_problems(replace(facts, thorough=True)):
         by_check.setdefault(_check(problem), []).append(problem)

@@ -13,6 +13,7 @@ from cloudless.wording import listed
 
 
 def findings(app: App) -> Iterator[Diagnosis]:
+    """Yields a warning if a published console has users with a role and only a password."""
     try:
         answer = rpc.ListPeople(app.client, people_pb2.ListPeopleRequest())
     except CloudlessError:  # this user may not list them, or another check reports the cause

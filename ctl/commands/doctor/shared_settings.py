@@ -20,6 +20,7 @@ _REMEDY = "in /etc/cloudless/coordinator.yaml, then run `sudo systemctl restart 
 
 
 def findings(app: App, statuses: Sequence[control_pb2.GetStatusResponse]) -> list[Diagnosis]:
+    """Lists the nodes if it can, and returns the diagnoses of comparing the coordinators' settings."""
     nodes: list[Any] = []
     with suppress(CloudlessError):
         nodes = [view.node for view in rpc.ListNodes.pages(app.client, control_pb2.ListNodesRequest())[0]]

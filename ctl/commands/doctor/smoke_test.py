@@ -145,6 +145,7 @@ class _Trial:
                 self._app.fabric.delete(kind, NAMESPACE, self._name)
 
     def _manifests(self) -> list[dict[str, object]]:
+        """Returns the manifests of the test's Workload, pinned to the node, its Service and its Ingress."""
         container = {
             "name": "main",
             "image": batch_names.IMAGE,

@@ -39,6 +39,7 @@ class Target:
 
     @property
     def architecture(self) -> str:
+        """Returns the platform's normalized architecture name, without the OS or variant."""
         name = self.platform.lower().removeprefix("linux/").partition("/")[0]
         return _ARCHITECTURES.get(name, name)
 

@@ -89,6 +89,7 @@ class Builder:
         return self._run("image", "inspect", "--format={{.Architecture}}", image_id).strip()
 
     def _run(self, *arguments: str) -> str:
+        """Runs the build tool and returns its stdout; raises FailedPrecondition if it fails."""
         done = _run_captured([self.path, *arguments], self.environment)
         if done.returncode:
             raise FailedPrecondition(f"`{self.name} {arguments[0]}` failed: {_last_line(done)}", reason="BuildFailed")
@@ -128,6 +129,7 @@ def _fault(path: str, environment: Mapping[str, str]) -> str:
 def _run_captured(
     command: Sequence[str], environment: Mapping[str, str], *, timeout_s: float | None = None
 ) -> subprocess.CompletedProcess[str]:
+    """Runs the command without stdin and returns it with its output as text, whatever its exit status."""
     return subprocess.run(
         command, stdin=subprocess.DEVNULL, capture_output=True, errors="replace", env=environment, timeout=timeout_s
     )

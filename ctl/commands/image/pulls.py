@@ -166,6 +166,7 @@ class _PullProgress:
         self._lock = threading.Lock()
 
     def show(self, node: str, message: str) -> None:
+        """Updates the progress line with the number of finished nodes and this node's message."""
         with self._lock:
             self._progress.show(f"{self._done} of {self._total} pulled; {node}: {message}")
 

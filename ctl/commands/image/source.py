@@ -109,6 +109,7 @@ def opened(argument: str) -> Iterator[ImageSource]:
 
 
 def _copy_to_temp_file(stream: IO[bytes], name: str, stack: ExitStack) -> IO[bytes]:
+    """Copies the stream into a temporary file that the stack closes, refusing one that is too large."""
     try:
         spool = stack.enter_context(tempfile.TemporaryFile(buffering=0))  # noqa: SIM115 (the stack closes it)
         while chunk := stream.read(CHUNK_BYTES):
@@ -146,6 +147,7 @@ class _Reader(io.RawIOBase):
         return True
 
     def readinto(self, buffer: memoryview) -> int:  # type: ignore[override]
+        """Fills the buffer from this reader's own position, reports the bytes consumed, and returns them."""
         with _SEEKING:  # Windows has no pread
             os.lseek(self._descriptor, self._position, os.SEEK_SET)
             data = os.read(self._descriptor, len(buffer))
@@ -156,6 +158,7 @@ class _Reader(io.RawIOBase):
 
 
 def _detect_compression(head: bytes) -> str:
+    """Returns "gzip", "xz", "bzip2" or "zstd" by the magic bytes, or "" for anything else."""
     if head.startswith(b"\x1f\x8b"):
         return "gzip"
     if head.startswith(b"\xfd7zXZ\0"):

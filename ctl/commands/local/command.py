@@ -315,6 +315,7 @@ def _start_member(
 
 
 def _uninstall_command(layout: Layout) -> str:
+    """Returns the command line that uninstalls and purges this installation."""
     installer = f"sh {layout.programs}/install" if layout.for_user else f"sudo {layout.programs}/current/install"
     return f"{installer} --uninstall --purge"
 

@@ -67,6 +67,7 @@ def leave_sudo(app: App) -> bool:
 
 
 def _become_root() -> None:
+    """Sets the process's real, effective and saved user and group ids, and its groups, to root."""
     os.setresuid(0, 0, 0)
     os.setresgid(0, 0, 0)
     os.setgroups([0])

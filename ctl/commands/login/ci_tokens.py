@@ -32,6 +32,7 @@ def of_job(environment: Mapping[str, str], *, audience: str) -> str:
 
 
 def _from_github(url: str, *, bearer: str) -> str:
+    """Fetches the job's ID token from GitHub Actions, and raises Unavailable on any failure."""
     try:
         request = urllib.request.Request(url)  # noqa: S310 (the runner's own URL)
         request.add_unredirected_header("Authorization", f"Bearer {bearer}")

@@ -25,6 +25,7 @@ _FAILURES_MAX: Final = 5  # consecutive failed polls
 
 
 def by_device_code(app: App, context: Context) -> login_pb2.LoginResult:
+    """Shows a link and a code, and polls until the user has confirmed them or the login expires."""
     started = _call(app, context, rpc.StartDeviceLogin, login_pb2.StartDeviceLoginRequest())
     link = started.verification_uri_complete or started.verification_uri
     app.note(f"Open {link} in a browser, and confirm the code {started.user_code}")
@@ -44,6 +45,7 @@ def by_device_code(app: App, context: Context) -> login_pb2.LoginResult:
 
 
 def by_browser(app: App, context: Context, *, port: int) -> login_pb2.LoginResult:
+    """Sends the user to the provider's page, awaits its redirect on a loopback port, and logs in."""
     try:
         listener = _Listener(("127.0.0.1", port), _Redirect)
     except OSError as error:
@@ -75,6 +77,7 @@ def by_ci_token(app: App, context: Context, id_token: str) -> login_pb2.LoginRes
 
 
 def by_invitation(app: App, context: Context, invitation: str) -> login_pb2.LoginResult:
+    """Shows who invites the user, prompts for a new password and any code, and accepts the invitation."""
     invited = _call(app, context, rpc.InspectLogin, login_pb2.InspectLoginRequest(invitation=invitation))
     app.note(f"{invited.invited_by} invites you as {invited.name}.")
     request = login_pb2.AcceptInvitationRequest(invitation=invitation, password=passwords.choose())
@@ -84,11 +87,13 @@ def by_invitation(app: App, context: Context, invitation: str) -> login_pb2.Logi
 
 
 def by_password(app: App, context: Context, name: str) -> login_pb2.LoginResult:
+    """Prompts for the password and any second-factor code, and logs in as the named user."""
     request = login_pb2.LogInWithPasswordRequest(name=name, password=passwords.read(f"Password of {name}: "))
     return second_factor.send(app, partial(_call, app, context, rpc.LogInWithPassword), request, name=name).result
 
 
 def has_display(app: App) -> bool:
+    """Returns whether DISPLAY, WAYLAND_DISPLAY or TERM_PROGRAM is set."""
     return any(app.environment.get(name) for name in ("DISPLAY", "WAYLAND_DISPLAY", "TERM_PROGRAM"))
 
 
@@ -103,6 +108,7 @@ class _Redirect(BaseHTTPRequestHandler):
     timeout = 2  # browsers open spare connections, on which they send nothing
 
     def do_GET(self) -> None:
+        """Stores the parameters of a `/callback` request with the right state, and answers others with 404."""
         url = urlsplit(self.path)
         parameters = dict(parse_qsl(url.query))
         if url.path != "/callback" or parameters.get("state") != self.server.state:

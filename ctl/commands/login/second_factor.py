@@ -53,6 +53,7 @@ def show_new_key(app: App, name: str) -> str:
 
 
 def read_first_code() -> str:
+    """Prompts for the code that the authenticator app shows for the new key, and returns it."""
     return passwords.read("Code that the app shows for the new key: ", what="code for the new key")
 
 

@@ -389,6 +389,7 @@ class LogReader:
             tail.resume()
 
     def _open(self, request: Any) -> Iterator[control_pb2.LogsResponse]:
+        """Opens the log stream and keeps its cancel function, cancelling at once if already stopped."""
         messages, self._cancel = rpc.Logs(self._app.client, request)
         if self._stopped:
             self._cancel()
@@ -402,6 +403,7 @@ def write(data: bytes) -> None:
 
 
 def write_sanitized(lines: bytes) -> None:
+    """Writes the lines to the output after sanitizing them for the terminal."""
     write(terminal.sanitize_lines(lines))
 
 

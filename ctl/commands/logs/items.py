@@ -54,6 +54,7 @@ def show(app: App, batch: str, text: str, *, follow: bool, tail: int, as_json: b
 
 
 def _require_batch(app: App, batch: str) -> None:
+    """Raises NotFound unless the namespace has a workflow of this batch's name."""
     try:
         rpc.GetWorkflow(app.client, workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=batch))
     except NotFound:

@@ -23,6 +23,7 @@ _SAME_WITHIN_MS: Final = 2_000
 
 
 def has_archive(app: App) -> bool:
+    """Returns whether the log archive has a bucket, even if it is disabled; False on any API error."""
     try:
         return bool(rpc.GetLogArchive(app.client, pb.GetLogArchiveRequest()).archive.bucket)
     except CloudlessError:  # an older coordinator has none, and the next call reports any other cause
@@ -93,12 +94,14 @@ class Search:
         sys.stdout.buffer.flush()
 
     def _text(self, line: pb.ReplicaLogLine) -> str:
+        """Returns the line's text with a newline, and with a replica prefix and timestamp if wanted."""
         container = f" {line.container}" if self.with_container else ""
         label = f"[{line.replica_id}{container}] " if self.prefix else ""
         return label + text_of(line, timestamps=self.timestamps)
 
 
 def text_of(line: pb.ReplicaLogLine, *, timestamps: bool) -> str:
+    """Returns the line's text with a newline, and with its timestamp before it if wanted."""
     return f"{f'{_stamp(line.time_ms)} ' if timestamps else ''}{line.text}\n"
 
 

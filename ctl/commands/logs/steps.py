@@ -99,6 +99,7 @@ class StepLogs:
         return self._errors[0].exit_code if self._errors else 0
 
     def _belongs_to_batch(self, run: run_pb2.WorkflowRun) -> bool:
+        """Returns whether the run's workflow still exists and has the batch label."""
         with contextlib.suppress(NotFound):
             request = workflow_pb2.GetWorkflowRequest(namespace=run.namespace, name=run.workflow)
             return BATCH_LABEL in rpc.GetWorkflow(self._app.client, request).workflow.metadata.labels
@@ -115,6 +116,7 @@ class StepLogs:
         return list(found.values())
 
     def _source(self, step: run_pb2.WorkflowRunStep, token: int, attempt: int, index: int) -> Source:
+        """Returns the log source of a step's attempt, labelled with its item and attempt unless turned off."""
         label = step.id + (f" {index}" if step.items or index else "") + (f", attempt {attempt}" if attempt > 1 else "")
         return Source(step.id, token, attempt, "" if self._prefix is False else label)
 
@@ -174,6 +176,7 @@ class StepLogs:
             self._write(prefix + rest + b"\n")
 
     def _write(self, data: bytes) -> None:
+        """Writes and flushes the data to stdout under a lock, sanitizing it only for a terminal."""
         with self._writing:
             sys.stdout.buffer.write(terminal.sanitize_lines(data) if sys.stdout.isatty() else data)
             sys.stdout.buffer.flush()

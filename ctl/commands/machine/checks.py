@@ -23,6 +23,7 @@ def before(app: App, remote: Remote, plan: Plan, *, hosts: Sequence[str], lenien
 
 
 def write_settings(remote: Remote, plan: Plan) -> None:
+    """Writes those of the plan's coordinator and agent settings files that need it to the machine."""
     for file in (plan.coordinator, plan.agent):
         if script := file.write_script():
             remote.run(script, file.path, stdin=file.text)

@@ -432,6 +432,7 @@ def _naming_the_way_without_ssh() -> Iterator[None]:
 
 
 def _refuse_foreign(app: App, target: Installation) -> None:
+    """Raises FailedPrecondition if the machine belongs to another fabric than the context's."""
     if target.machine.is_foreign_to(app.context):
         raise FailedPrecondition(
             f"{target.remote.name} belongs to another fabric than that of context {app.context.name!r}",

@@ -98,6 +98,7 @@ class Installation:
             self._app.note(f"  {line}")
 
     def _copy(self, file: Path) -> None:
+        """Uploads the file to the machine, and shows its progress."""
         size_bytes = max(file.stat().st_size, 1)
         with Progress(self._app) as progress:
             self.remote.upload(file, lambda sent: progress.show(f"{file.name}: {100 * sent // size_bytes}%"))

@@ -151,6 +151,7 @@ def _clock(machine: Survey, now_s: float) -> Iterator[Diagnosis]:
 
 
 def _check_disk(machine: Survey) -> Iterator[Diagnosis]:
+    """Yields one problem or warning if disk space is short, unless a signed release is installed."""
     if machine.signed:  # a full disk must not keep its owner from mending the installation
         return
     programs, state = (path.rpartition("/")[0] for path in (machine.layout.programs, machine.layout.state))

@@ -225,6 +225,7 @@ def plan_successor(
 
 
 def _is_global(address: str) -> bool:
+    """Returns whether the address's host is a public IP address; a host name gives False."""
     with suppress(ValueError):
         return ip_address(host_of(address)).is_global
     return False
@@ -269,6 +270,7 @@ def _wait(app: App, source: Client, there: Sequence[str], own_id: str) -> None:
 
 
 def _save_context(app: App, addresses: Sequence[str]) -> None:
+    """Replaces the current context's coordinator addresses, and only warns if that fails."""
     coordinators = tuple(dict.fromkeys(addresses))
     try:
         change_contexts(app, lambda known: known.merge(replace(known.get(app.context.name), coordinators=coordinators)))
@@ -306,6 +308,7 @@ def _left_behind(
 
 
 def _next_steps(moved: Moved, target: Installation, *, console_url: str) -> list[str]:
+    """Returns the notes to print after a move: absent nodes, other computers, the console and more."""
     host, address, notes = target.remote.name, moved.addresses[0], []
     if moved.absent_nodes:
         notes.append(

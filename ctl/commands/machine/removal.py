@@ -53,6 +53,7 @@ class Removal:
     """Plans and runs one removal; only `run` changes anything. `node` is None unless the machine is that node now."""
 
     def __init__(self, app: App, remote: Remote, machine: Survey, consent: Consent) -> None:
+        """Asks the fabric for the machine's node, coordinator and volumes, and whether it is the last."""
         self._app, self._remote, self._machine, self._consent = app, remote, machine, consent
         try:
             members = [view for view in roles.members(app) if view.role != "removed"]
@@ -239,6 +240,7 @@ class Removal:
             )
 
     def _uninstall(self, *, deletes_volumes: bool) -> None:
+        """Runs an installer on the machine to uninstall and purge Cloudless, and shows its warnings."""
         remote, flags = self._remote, ["--uninstall", "--purge", "--yes"]
         if deletes_volumes:
             flags.append("--delete-volumes")

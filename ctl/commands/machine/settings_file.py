@@ -22,6 +22,7 @@ class SettingsFile:
     """
 
     def __init__(self, role: str, text: str, directory: str = SYSTEM.settings) -> None:
+        """Stores the file's path and its text without BOM or CRLF, and parses it to check it."""
         self.path = f"{directory}/{role}.yaml"
         self._saved = self.text = text.removeprefix("\ufeff").replace("\r\n", "\n")
         self._role = role

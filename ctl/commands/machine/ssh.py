@@ -193,6 +193,7 @@ class Running(subprocess.Popen[bytes]):
             raise FailedPrecondition("ssh is not installed", remedy=remedy) from None
 
     def __exit__(self, *details: object) -> None:
+        """Terminates the process, and then closes its pipes and waits for it."""
         self.terminate()
         with suppress(BrokenPipeError):
             super().__exit__(None, None, None)
@@ -234,6 +235,7 @@ def _skip_to_mark(output: Iterable[bytes]) -> bytes:
 
 
 def _read_password(prompt: str) -> str:
+    """Prompts for a password on a terminal, or else reads one line of stdin; returns "" at EOF."""
     try:
         return getpass.getpass(prompt) if sys.stdin.isatty() else sys.stdin.readline(1024).rstrip("\r\n")
     except EOFError:

@@ -120,6 +120,7 @@ class Survey:
         return machine_id_of(self.boot_id)
 
     def node_key_sha256(self) -> str:
+        """Returns the SHA-256 of the node certificate's public key, or "" without a valid certificate."""
         from cryptography import x509
 
         from cloudless.identity.keys import public_key_sha256
@@ -202,4 +203,5 @@ def survey(remote: Remote, layout: Layout = SYSTEM) -> Survey:
 
 
 def bracketed(host: str) -> str:
+    """Returns the host in brackets if it is an IPv6 address without them, and otherwise unchanged."""
     return f"[{host}]" if ":" in host and not host.startswith("[") else host

@@ -72,6 +72,7 @@ class Display(Observer):
         self.summary: MapSummary | None = None
 
     def note(self, text: str) -> None:
+        """Clears the progress bar, and prints the note."""
         self._progress.clear()
         self._app.note(text)
 
@@ -186,6 +187,7 @@ class Display(Observer):
 
 
 def _plain(result: MapResult) -> dict[str, object]:
+    """Returns an item's result as a dictionary for JSON, leaving out the optional fields that are empty."""
     fields: dict[str, Any] = {
         "directory": str(result.directory or ""),
         "stdout": result.stdout.decode(errors="replace"),

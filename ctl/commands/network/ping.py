@@ -18,6 +18,7 @@ _WORDS: Final = {"direct": "directly at", "punched": "through NAT traversal at",
 
 
 def describe_path(path: session_pb2.NetworkPath) -> str:
+    """Returns a word for the path's kind, followed by its relay or endpoint."""
     return f"{_WORDS.get(path.kind, 'at')} {path.relay or path.endpoint}"
 
 
@@ -61,6 +62,7 @@ class PingSummary:
         return f"{counted}; {least:.1f}/{mean:.1f}/{most:.1f} ms (min/avg/max)"
 
     def data(self) -> dict[str, Any]:
+        """Returns the summary's counts, round-trip times and replies as a dictionary for JSON or YAML."""
         found: dict[str, Any] = {"source": self.source, "target": self.target, "sent": self.sent}
         found |= {"received": len(self.trips_us), "lostPercent": self.lost_percent}
         if self.trips_us:
@@ -91,6 +93,7 @@ def run_ping(app: App, request: control_pb2.PingRequest, *, quiet: bool) -> Ping
 
 
 def _line(pong: session_pb2.Pong) -> str:
+    """Returns why the reply was lost, or else its round-trip time and its path."""
     if pong.lost:
         return str(pong.lost)
     return f"{pong.rtt_us / 1000:.1f} ms" + (f", {describe_path(pong.path)}" if pong.HasField("path") else "")

@@ -127,6 +127,7 @@ class Forwarder:
                 raise self._fatal
 
     def close(self) -> None:
+        """Signals the forwarder to stop, and shuts down and closes its listening sockets."""
         self._stopped.set()
         for listener, _ in self._listeners:
             with contextlib.suppress(OSError):

@@ -92,6 +92,7 @@ def kept_expiry_ms(app: App, secret: secret_pb2.Secret) -> int:
 
 
 def show_settings(app: App, secret: secret_pb2.Secret, *, dropped: Iterable[str] = ()) -> None:
+    """Shows the secret's audiences, expiry, immutability and labels, and the settings dropped."""
     readers = secret.audiences and f"only for {', '.join(secret.audiences)}"
     ends = secret.expires_at_ms and f"expires {expiry(secret.expires_at_ms, app.clock.now_ms())}"
     kept_settings.show(app, [readers, ends, secret.immutable and "immutable"], secret.metadata.labels, dropped=dropped)

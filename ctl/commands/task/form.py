@@ -72,6 +72,7 @@ def add_defaults(schema: object, answer: object) -> None:
 
 
 def cells(field: Field) -> list[str]:
+    """Returns a form field's table row: name, expected value, whether required, and description."""
     return [field.name, _expected(field), "yes" if field.required else "", _about(field)]
 
 

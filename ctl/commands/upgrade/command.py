@@ -111,6 +111,7 @@ def _start(app: App, directory: Path | None, skip: list[str], *, yes: bool, dry_
 
 
 def _confirm(app: App, format: str) -> None:
+    """Asks to continue and raises unless the user agrees; without a terminal it requires `--yes`."""
     if format != "table" or sys.stdin is None or not sys.stdin.isatty():
         raise usage("nothing was changed: an upgrade needs confirmation", "add --yes")
     app.print("Continue? [y/N] ", end="")

@@ -25,6 +25,7 @@ def read(app: App) -> Any:
 
 
 def show(app: App, status: pb.UpgradeStatus, format: str, *lines: str) -> None:
+    """Prints a table of the machines followed by the lines, or only the status in a data format."""
     if format != "table":
         formats.print_data(app, format, formats.plain(status))
         return
@@ -55,6 +56,7 @@ def steps(status: pb.UpgradeStatus) -> list[str]:
 
 
 def summary(status: pb.UpgradeStatus) -> list[str]:
+    """Returns lines with the upgrade's phase and machine counts, what it waits for, and its backup."""
     upgrade, states = status.upgrade, Counter(item.state.lower() for item in status.machines)
     counts = ", ".join(f"{count} {state}" for state, count in states.items())
     lines = [f"upgrade to {upgrade.release}: {formats.field_word(upgrade, 'phase')} ({counts})"]

@@ -26,6 +26,7 @@ def architectures_of(release: release_pb2.Release) -> list[str]:
 
 
 def is_light(release: release_pb2.Release) -> bool:
+    """Returns whether the release lists the marker file of a light build."""
     return any(file.name == metadata.LIGHT for file in release.files)
 
 

@@ -155,6 +155,7 @@ class Import:
         return True
 
     def _show(self, verb: str, done_bytes: int) -> None:
+        """Updates the progress line, and prints it as an occasional note if there is no terminal."""
         app, total = self.target.app, self.source.size_bytes
         share = f" of {rough_bytes(total)} ({min(100, 100 * done_bytes // total)} %)" if total else ""
         text = f"volume/{self.target.name}: {rough_bytes(done_bytes)}{share} {verb}"
@@ -164,6 +165,7 @@ class Import:
             app.note(text)
 
     def summary(self, last: Segment) -> str:
+        """Returns the final message of the import, with its file count, size and resumed bytes."""
         resumed = f"; {rough_bytes(self.resumed_bytes)} had arrived before" if self.resumed_bytes else ""
         size = rough_bytes(last.size_bytes) if last.size_bytes >= 1024 else counted(last.size_bytes, "byte")
         totals = f"{last.files:,} file{'' if last.files == 1 else 's'}, {size}"

@@ -52,6 +52,7 @@ def located(
 
 
 def _parse_share(text: str) -> VolumeShare:
+    """Parses an NFS or SMB address into a share, and raises a usage error for anything else."""
     for kind, pattern in _SHARES:
         if found := pattern.fullmatch(text):
             return VolumeShare(kind, found["server"].strip("[]"), normalized(found["path"]))

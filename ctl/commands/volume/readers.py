@@ -96,6 +96,7 @@ class Docker:
 
 
 def run(app: App, command: Sequence[str], *, stdin: bytes = b"", timeout_s: float | None = None) -> str:
+    """Runs a local command and returns its stdout as text; raises if it cannot start or fails."""
     with _started(command):
         done = subprocess.run(command, input=stdin, capture_output=True, env=app.environment, timeout=timeout_s)
     _check(command, done.returncode, done.stderr)

@@ -85,6 +85,7 @@ def local(app: App, path: Path, *, read_with: str = "") -> Source:
 
 
 def docker_volume(docker: Docker, name: str) -> Source:
+    """Returns an import source that archives the Docker volume; raises NotFound if it does not exist."""
     if name not in docker.run("volume", "ls", "--quiet"):  # mounting it would create it
         raise NotFound(f"Docker has no volume {name!r:.80}", reason="PathNotFound", remedy="see `docker volume ls`")
     mount = ("type=volume", f"source={name}", "target=/source", "volume-nocopy")
@@ -111,6 +112,7 @@ def _agreed_reader(app: App, unreadable: str) -> str:
 
 
 def _unreadable(path: Path, error: OSError) -> FailedPrecondition:
+    """Returns the error for an unreadable path, suggesting `--read-with` if permission is denied."""
     what = f"cannot read {os.path.join(path, error.filename) if error.filename else path}: {error.strerror}"
     if isinstance(error, PermissionError):
         remedy = "add --read-with docker, or --read-with sudo, to read it with that command"

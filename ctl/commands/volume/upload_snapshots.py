@@ -27,6 +27,7 @@ def take(target: Target, *, deletes: bool) -> str:
 
 
 def undo_hint(target: Target, snapshot: str) -> str:
+    """Returns a hint with the command that restores the volume from the snapshot."""
     return (
         f"hint: to undo that: cloudlessctl -n {target.namespace} volume restore {target.name} {snapshot}; "
         "for single files, use `volume clone` and `cp`"
@@ -34,6 +35,7 @@ def undo_hint(target: Target, snapshot: str) -> str:
 
 
 def redeploy_hint(target: Target, snapshot: str) -> str:
+    """Returns a hint to deploy the earlier files again, with the command that fetches one."""
     return (
         "hint: to undo that, deploy the earlier files again; to fetch one: "
         f"cloudlessctl -n {target.namespace} cp snapshot/{snapshot}:/PATH ."

@@ -103,6 +103,7 @@ def _listed(app: App, name: str) -> Sequence[pb.Backfill]:
 
 
 def _show(app: App, backfills: Sequence[pb.Backfill], format: str) -> None:
+    """Prints the backfills as a list, and in a table's case also their warnings."""
     values, rows = map(formats.plain, backfills), [_row(item) for item in backfills]
     formats.print_list(app, format, values, _HEADER, rows, empty="the workflow has no backfills")
     for warned in (item for item in backfills if item.message and format == "table"):

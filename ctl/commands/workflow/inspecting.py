@@ -90,6 +90,7 @@ def history(
 
 
 def _history_cells(record: run_pb2.WorkflowRunRecord) -> Sequence[object]:
+    """Returns the table row of a history record, with its error and details cut to one cell."""
     detail = json.loads(record.detail_json or "{}")
     step = f"{record.step}[{record.index}]" if detail.pop("role", "") == "item" else status.step_name(record.step)
     if record.type == "step.started":

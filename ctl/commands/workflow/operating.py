@@ -104,6 +104,7 @@ def rerun(
 
 
 def _note_newer_version(app: App, run: run_pb2.WorkflowRun) -> None:
+    """Prints a note if the workflow has a newer version than the run's, ignoring API errors."""
     with suppress(CloudlessError):  # the rerun has begun, so the command must not fail
         request = workflow_pb2.GetWorkflowRequest(namespace=run.namespace, name=run.workflow)
         current = rpc.GetWorkflow(app.client, request).workflow.generation

@@ -129,6 +129,7 @@ def _matching(app: App, selection: Selection, operation: Operation) -> list[run_
 
 
 def _print_runs(app: App, runs: Sequence[run_pb2.WorkflowRun], write: Callable[[str], None]) -> None:
+    """Passes a table of the runs to `write`, unless there are none."""
     now_ms = app.clock.now_ms()
     rows = [
         (f"run/{run.id}", run.workflow, status.phase(run), str(run.generation), age(run.created_ms, now_ms))
@@ -139,6 +140,7 @@ def _print_runs(app: App, runs: Sequence[run_pb2.WorkflowRun], write: Callable[[
 
 
 def _confirm(app: App, runs: Sequence[run_pb2.WorkflowRun], verb: str) -> None:
+    """Lists the runs and raises FailedPrecondition unless the user types yes on a terminal."""
     _print_runs(app, runs, app.note)
     question = f"Type yes to {verb} these {len(runs)} runs of namespace {app.namespace}."
     if not (sys.stdin.isatty() and questions.agrees(app, question)):
@@ -148,6 +150,7 @@ def _confirm(app: App, runs: Sequence[run_pb2.WorkflowRun], verb: str) -> None:
 
 
 def _act_on_each(app: App, ids: Sequence[int], operation: Operation, format: str) -> None:
+    """Acts on each run and reports it, skipping the rest after an outage; raises unless all succeed."""
     outcomes: list[_Outcome] = []
     for run_id in ids:
         try:

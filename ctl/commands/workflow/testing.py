@@ -91,6 +91,7 @@ def _suite(app: App, paths: Sequence[str]) -> Suite:
 
 
 def _read(file: str) -> bytes:
+    """Returns the file's bytes, up to one more than the limit; an OS error raises a usage error."""
     try:
         with Path(file).open("rb") as opened:
             return opened.read(BYTES_MAX + 1)
@@ -114,6 +115,7 @@ def _others(app: App, path: str, scenarios: Sequence[Scenario]) -> list[Any]:
 
 
 def _show(app: App, result: WorkflowTestResult, position: int, *, steps: bool) -> None:
+    """Prints a test's PASS or FAIL line, its warnings and problems, and optionally its steps."""
     name = result.name or f"workflow/{result.workflow}, test {position}"
     elapsed = quantity.format_age(result.elapsed_ms)
     app.print(table.safe(f"{'PASS' if result.passed else 'FAIL'} {name}: {result.phase} after {elapsed}"))

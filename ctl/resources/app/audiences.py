@@ -27,6 +27,7 @@ def _line(way: pb.Exposure, *, with_outage: bool) -> str:
 
 
 def audience_lines(app: App, namespace: str, name: str, *, with_outages: bool = False) -> list[str]:
+    """Returns one line for each distinct way into the app, up to a limit, and then a count of the rest."""
     lines = list(dict.fromkeys(_line(way, with_outage=with_outages) for way in ways_in(app, namespace, name)))
     more = [f"... and {len(lines) - _SHOWN_MAX} more; `cloudlessctl exposure` lists them"]
     return lines[:_SHOWN_MAX] + more if len(lines) > _SHOWN_MAX else lines

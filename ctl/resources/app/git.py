@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
 
 def git_lines(item: app_pb2.App, now_ms: int) -> Iterator[str]:
+    """Yields the lines on the app's repository, commit and sync problems, or none if it follows none."""
     if not item.spec.HasField("git"):
         return
     source, git, metadata = item.spec.git, item.git, item.metadata

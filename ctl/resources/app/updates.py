@@ -27,6 +27,7 @@ def column(state: pb.AppUpdateState) -> str:
 
 
 def policy_text(policy: pb.AppUpdatePolicy) -> str:
+    """Describes the update policy in one line: its schedule, health timing, restore and snapshots."""
     from cloudless.resources.app.updates import KEEP, SETTLE_MS, TIMEOUT_MS
 
     verb = "reports new images" if policy.report_only else "updates"

@@ -38,6 +38,7 @@ def _replicas(autoscaler: autoscaler_pb2.Autoscaler) -> str:
 
 
 def _rules(rules: autoscaler_pb2.ScalingRules) -> str:
+    """Formats scaling rules as one line of policies, selection and window, or as "default"."""
     parts = [f"{policy.replicas or f'{policy.percent}%'} per {span(policy.period_ms)}" for policy in rules.policies]
     if rules.select:
         parts.append(f"select {rules.select}")

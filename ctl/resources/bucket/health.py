@@ -21,6 +21,7 @@ def condition(health: repair_pb2.BucketHealth) -> str:
 
 
 def describe_health(app: App, namespace: str, name: str) -> Iterator[str]:
+    """Fetches the bucket's health, and yields the lines on its redundancy, chunks and repair."""
     request = repair_pb2.GetBucketHealthRequest(namespace=namespace, name=name)
     answer = rpc.GetBucketHealth(app.client, request)
     health, too_few = answer.health, answer.holders < answer.replication_factor

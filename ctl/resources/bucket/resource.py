@@ -36,11 +36,13 @@ def _copies(bucket: bucket_pb2.Bucket) -> str:
 
 
 def _size(bucket: bucket_pb2.Bucket) -> str:
+    """Formats the bucket's rounded size, followed by its quota if it has one."""
     size, quota = bucket.status.size_bytes, bucket.spec.quota_bytes
     return rough_bytes(size) + (f" of {rough_bytes(quota)}" if quota else "")
 
 
 def _status(bucket: bucket_pb2.Bucket) -> dict[str, object]:
+    """Returns the bucket's counts, size, degradation and snapshots as data for JSON or YAML output."""
     status = bucket.status
     return {
         "objects": status.objects,
@@ -82,6 +84,7 @@ def _public(bucket: bucket_pb2.Bucket) -> str:
 
 
 def _expiry(rule: bucket_pb2.ExpiryRule) -> str:
+    """Formats an expiry rule as its prefix and tags, followed by its ages and whether it is disabled."""
     ages = (("objects", rule.after_ms), ("versions", rule.noncurrent_after_ms), ("uploads", rule.uploads_after_ms))
     scope = " ".join((f"{rule.prefix}*", *(f"{tag.key}={tag.value}" for tag in rule.tags)))
     what = ", ".join(f"{noun} after {format_age(age_ms)}" for noun, age_ms in ages if age_ms)

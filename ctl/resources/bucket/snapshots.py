@@ -43,6 +43,7 @@ def data(bucket: bucket_pb2.Bucket) -> dict[str, Any]:
 
 
 def describe_snapshots(bucket: bucket_pb2.Bucket, now_ms: int) -> Iterator[str]:
+    """Yields the lines on the bucket's snapshot schedule, latest snapshot and last failure."""
     from cloudless.resources.bucket.snapshots import SCHEDULE
     from cloudless.resources.volume.policy import KEEP
 

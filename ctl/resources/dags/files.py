@@ -159,11 +159,13 @@ def divide(
 
 
 def _manifests(directory: Path, *, recursive: bool) -> list[Path]:
+    """Returns the sorted files with a manifest's suffix in the directory, without reading them."""
     found = directory.glob("**/*" if recursive else "*")
     return sorted(path for path in found if path.suffix in _MANIFESTS and path.is_file())
 
 
 def _dag_files(path: Path, bundle: Bundle, *, has_manifests: bool) -> list[Path]:
+    """Returns the files that may define DAGs: the path itself, or those of a DAG directory, less ignored."""
     if not os.path.isdir(path):
         return [path] if _may_define_dags(path) else []
     is_plain = not has_manifests and any(map(_may_define_dags, path.glob("*.py")))

@@ -116,6 +116,7 @@ class Exclusions:
         return os.path.isdir(path / ".git") and path not in self._tracked
 
     def _is_dockerignored(self, path: Path) -> bool:
+        """Returns whether .dockerignore excludes the path, except by rules that match a directory kept whole."""
         if not self._docker or not path.is_relative_to(self._base):
             return False
         whole = [
@@ -124,6 +125,7 @@ class Exclusions:
         return bool(_verdict((rule for rule in self._docker if not any(map(rule.match_file, whole))), path, self._base))
 
     def _is_gitignored(self, path: Path) -> bool:
+        """Returns whether .gitignore rules exclude the path or a parent, and git does not track the path."""
         chain = [part for part in (*reversed(path.parents), path) if part.is_relative_to(self._top)]
         for depth, part in enumerate(chain):
             verdicts = (_verdict(self._git(base), part, base) for base in reversed(chain[:depth]))
@@ -170,6 +172,7 @@ def has_secret(path: Path) -> bool:
 
 
 def _has_private_key(path: Path) -> bool:
+    """Returns whether the file contains a private key; Python files and large files are not searched."""
     if path.suffix == ".py" or path.stat().st_size > _KEY_BYTES_MAX:
         return False
     return _PRIVATE_KEY.search(path.read_bytes()) is not None
@@ -222,6 +225,7 @@ def _airflowignore_lines(directory: Path) -> list[str]:
 
 
 def _regex_matches(expression: str, name: str) -> bool:
+    """Returns whether the expression matches anywhere in the name; an invalid one never matches."""
     try:
         return re.search(expression, name) is not None
     except re.error:  # as Airflow

@@ -222,6 +222,7 @@ def python_with(app: App, requirements: Sequence[str], base: str = sys.executabl
 
 
 def _locked(app: App, cache: Path) -> AbstractContextManager[object]:
+    """Acquires the cache's lock file, with a note if it must wait, and returns a context that frees it."""
     lock = filelock.FileLock(cache.with_suffix(".lock"))
     try:
         return lock.acquire(blocking=False)
@@ -262,6 +263,7 @@ def _install(prefix: Path, requirements: Sequence[str], base: str) -> None:
 
 
 def _run(command: Sequence[str], purpose: str, remedy: str, given: bytes = b"", **options: Any) -> None:
+    """Runs the command with `given` as stdin, and raises with the end of its output if it fails."""
     try:
         done = subprocess.run(command, input=given, capture_output=True, check=False, **options)
     except OSError as error:

@@ -49,6 +49,7 @@ class Job:
         ended, status = threading.Event(), None
 
         def requests() -> Iterator[Any]:
+            """Yields the exec's start, its stdin in frames and its close, and then blocks until the exec ends."""
             yield control_pb2.ExecRequest(start=start)
             for data in given:
                 for at in range(0, len(data), _FRAME_BYTES):

@@ -27,6 +27,7 @@ _CONFIDENTIAL_VALUE: Final = re.compile(r"://[^/\s]*@|(?i:pass|pwd|secret|token|
 
 
 def _is_confidential(name: str, stated: Stated) -> bool:
+    """Returns whether a non-empty setting is marked private, or its name or value looks secret."""
     looks_so = _CONFIDENTIAL_NAME.search(name) or _CONFIDENTIAL_VALUE.search(stated.value)
     return bool(stated.value and (stated.is_private or looks_so))
 

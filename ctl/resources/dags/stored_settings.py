@@ -13,6 +13,7 @@ from cloudless.resources.workflow.airflow.imports import CONFIG_MAPS, PREFIXES, 
 
 
 def read(app: App) -> Settings:
+    """Fetches those of the namespace's config maps and secrets for Airflow that exist."""
     config_maps, secrets = {}, {}
     for name in CONFIG_MAPS:
         with suppress(NotFound):

@@ -18,6 +18,7 @@ EVENTS_SHOWN: Final = 20
 
 
 def recent_events(app: App, namespace: str, resource: str, limit: int = EVENTS_SHOWN) -> list[types_pb2.Event]:
+    """Fetches up to `limit` events of the resource; an empty namespace searches all namespaces."""
     request = control_pb2.ListEventsRequest(
         namespace=namespace, all_namespaces=not namespace, resource=resource, limit=limit
     )

@@ -20,6 +20,7 @@ EVENTS_MAX: Final = 1000
 
 
 def _list_events(app: App, query: Query) -> tuple[list[types_pb2.Event], int]:
+    """Fetches events up to a limit, and returns them with the revision."""
     request = control_pb2.ListEventsRequest(
         namespace=query.namespace, all_namespaces=query.all_namespaces, limit=EVENTS_MAX
     )
@@ -28,6 +29,7 @@ def _list_events(app: App, query: Query) -> tuple[list[types_pb2.Event], int]:
 
 
 def event_name(event: types_pb2.Event) -> str:
+    """Returns the event's identifier, `index.sequence`."""
     return f"{event.index}.{event.sequence}"
 
 

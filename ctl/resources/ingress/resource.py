@@ -28,10 +28,12 @@ def some(names: Sequence[str]) -> str:
 
 
 def hosts(ingress: ingress_pb2.Ingress) -> list[str]:
+    """Returns the distinct hosts of the rules, with `*` for a rule without a host or for no rules."""
     return list(dict.fromkeys(rule.host or "*" for rule in ingress.spec.rules)) or ["*"]
 
 
 def _services(ingress: Any) -> list[str]:
+    """Returns the distinct names of the services of the rules and the default backend."""
     named = (route.service for route in (*ingress.spec.rules, ingress.spec.default_backend))
     return list(dict.fromkeys(filter(None, named)))
 
@@ -116,6 +118,7 @@ def _match(rule: ingress_pb2.IngressRule) -> str:
 
 
 def _problems(status: ingress_pb2.IngressStatus) -> Iterator[str]:
+    """Yields a line for each of the ingress's problems, followed by its hint if it has one."""
     for problem in status.problems:
         yield f"{'warning: ' if problem.warning else ''}{problem.message} ({problem.reason})"
         if problem.remedy:

@@ -89,6 +89,7 @@ def describe(app: App, view: control_pb2.NodeView) -> Iterator[str]:
 
 
 def network(place: types_pb2.NodeNetwork) -> Iterator[str]:
+    """Yields the lines on a node's subnets, relay role, endpoints and any refusal."""
     yield pair("subnets", ", ".join(place.subnets) or "none")
     if place.relays:
         yield pair("relays", "between nodes that have no direct path")
@@ -98,6 +99,7 @@ def network(place: types_pb2.NodeNetwork) -> Iterator[str]:
 
 
 def _power(view: control_pb2.NodeView) -> str:
+    """Describes the node's power source, its battery level, and whether its link is metered."""
     usage, device = view.usage, view.node.device
     text = usage.power_source or device.power_source or "unknown"
     if view.HasField("usage") and usage.power_source == "battery" and usage.battery_percent >= 0:

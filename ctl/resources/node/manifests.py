@@ -25,6 +25,7 @@ class NodeChange:
     replicas."""
 
     def __init__(self, app: App, manifest: NodeManifest, node: types_pb2.Node) -> None:
+        """Prepares, without sending them, two updates: labels and taints first, NoExecute taints last."""
         from cloudless.api.v1.convert import fill, from_proto
         from cloudless.core.model import Taint
         from cloudless.core.spec import TaintEffect

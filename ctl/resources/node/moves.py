@@ -42,6 +42,7 @@ class VolumeMoves:
         return f"stays on {self._node.id}: {why}" if why else "moves to another node"
 
     def has_moved(self, volume: HeldVolume) -> bool:
+        """Returns whether the volume was last seen on another node."""
         record = self._seen.get((volume.namespace, volume.name))
         return record is not None and record.status.node_id != self._node.id
 

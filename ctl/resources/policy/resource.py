@@ -21,6 +21,7 @@ _STUB: Final = Stub(registered("Policy"))
 
 
 def scope(policy: policy_pb2.Policy) -> str:
+    """Returns the policy's namespace, or "fabric" if it is fabric-wide."""
     return policy.metadata.namespace or "fabric"
 
 

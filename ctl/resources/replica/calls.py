@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 
 def list_replicas(app: App, *, namespace: str = "", workload: str = "", node: str = "") -> list[types_pb2.Replica]:
+    """Fetches all replicas that match the filters; an empty namespace means all namespaces."""
     query = control_pb2.ListOptions(namespace=namespace, all_namespaces=not namespace)
     request = control_pb2.ListReplicasRequest(options=query, workload=workload, node_id=node)
     return rpc.ListReplicas.pages(app.client, request)[0]

@@ -26,6 +26,7 @@ def fetch(app: App, namespace: str, *, replica_id: str = "", workload: str = "")
 
 
 def has_failed(replica: types_pb2.Replica) -> bool:
+    """Returns whether any container of the replica last exited for a reason other than Completed."""
     return any(container.last_reason not in ("", "Completed") for container in replica.status.containers)
 
 

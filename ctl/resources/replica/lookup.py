@@ -68,6 +68,7 @@ def awake(app: App, word: str, *, verb: str) -> tuple[list[types_pb2.Replica], b
 
 
 def _is_app(app: App, name: str) -> bool:
+    """Returns whether an app of this name can be fetched; any error counts as no."""
     try:
         resources.find("app").get(app, name)
     except CloudlessError:
@@ -113,6 +114,7 @@ def _runs(status: types_pb2.ReplicaStatus) -> bool:
 
 
 def _is_workload(app: App, name: str) -> bool:
+    """Returns whether a workload of this name can be fetched; any error counts as no."""
     try:
         get_workload(app, app.namespace, name)
     except CloudlessError:  # missing or forbidden: no hint either way

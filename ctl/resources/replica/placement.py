@@ -54,6 +54,7 @@ def _rough(text: str) -> str:
 
 
 def _rough_quantity(text: str) -> str:
+    """Rounds a quantity for display, as CPU if it ends in `m` and as bytes otherwise."""
     if text.endswith("m"):
         return rough_cpu(quantity.parse_cpu(text))
     return rough_bytes(quantity.parse_bytes(text))

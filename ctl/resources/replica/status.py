@@ -51,6 +51,7 @@ def replica_status(replica: types_pb2.Replica, away: Mapping[str, str] | None = 
 
 
 def restarts(replica: types_pb2.Replica) -> int:
+    """Returns the greater of the replica's restart count and the sum of its containers' counts."""
     return int(
         max(replica.status.restart_count, sum(container.restart_count for container in replica.status.containers))
     )

@@ -59,6 +59,7 @@ def newest(app: App, request: run_pb2.ListWorkflowRunsRequest, limit: int) -> tu
 
 
 def history(app: App, id: int, step: str = "") -> list[run_pb2.WorkflowRunRecord]:
+    """Fetches all pages of the run's history, optionally only for one step."""
     request = run_pb2.ListWorkflowRunHistoryRequest(namespace=app.namespace, id=id, step=step)
     return rpc.ListWorkflowRunHistory.pages(app.client, request)[0]
 

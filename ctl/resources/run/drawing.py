@@ -42,6 +42,7 @@ class Line:
 
 
 def lines(graph: Graph) -> list[Line]:
+    """Returns the graph's rows in drawing order, followed by those of its exit handler."""
     found = list(_scope(graph, graph.nodes[ROOT], ""))
     if (last := graph.nodes.get(EXIT)) is not None:
         found += [Line(last, f"■ {last.name}", "after any end"), *_scope(graph, last, "    ")]
@@ -99,6 +100,7 @@ def _scope(graph: Graph, scope: Node, indent: str) -> Iterator[Line]:
 
 
 def _successors(graph: Graph, node: Node) -> list[str]:
+    """Returns the ids that follow the node by edges, dependencies, boundary events and catches."""
     after = (*graph.dependents.get(node.id, ()), *graph.boundaries.get(node.id, ()))
     return [
         *(edge.to for edge in node.edges),

@@ -32,6 +32,7 @@ def show(app: App, run: run_pb2.WorkflowRun) -> None:
 
 
 def _log(app: App, run: run_pb2.WorkflowRun) -> bytes:
+    """Fetches the last log lines of the failed attempt of the step at which the run failed."""
     # The error of a fan-out is that of the first item that failed in its last visit.
     history = calls.history(app, run.id, run.error.step)
     visit = next(step.token for step in run.steps if step.id == run.error.step)

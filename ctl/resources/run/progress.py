@@ -27,6 +27,7 @@ class ProgressView:
     is unchanged."""
 
     def __init__(self, app: App) -> None:
+        """Starts the background thread that refreshes the view."""
         self._app = app
         self._run: Any = None
         self._obstacles: list[str] = []
@@ -35,6 +36,7 @@ class ProgressView:
         threading.Thread(target=self._tick, daemon=True).start()
 
     def show(self, run: run_pb2.WorkflowRun) -> None:
+        """Keeps the run as the latest state, and draws it with its advice."""
         with self._lock:
             if not any(token.executor in ("job", "call") for token in run.tokens):
                 self._obstacles = []
@@ -42,6 +44,7 @@ class ProgressView:
             self._draw(self._advice(run))
 
     def close(self) -> None:
+        """Signals the refresh thread to stop, and draws nothing."""
         with self._lock:
             self._closed.set()
 
@@ -105,6 +108,7 @@ class LiveView(ProgressView):
         super().__init__(app)
 
     def _draw(self, hints: list[str]) -> None:
+        """Redraws the run's graph in place on stderr, if it has changed."""
         from cloudless.ctl.resources.run import drawing
 
         app, run = self._app, self._run
@@ -147,6 +151,7 @@ def frame(
 
 
 def _fitted(line: str, columns: int) -> str:
+    """Cuts the line, without an ellipsis, until it is narrower than the columns."""
     line = line[: columns - 1]
     while table.width(line) >= columns:
         line = line[:-1]

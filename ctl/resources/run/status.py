@@ -58,6 +58,7 @@ def error(failure: run_pb2.StepError) -> str:
 
 
 def error_cell(run: run_pb2.WorkflowRun) -> str:
+    """Returns a failed run's error code, "NotDelivered" if it has undelivered items, or else ""."""
     return str(run.error.code) if run.phase == "Failed" else "NotDelivered" if run.undelivered else ""
 
 

@@ -129,6 +129,7 @@ def _json(text: str) -> object:
 
 
 def _yaml(text: str, name: str) -> object:
+    """Parses a YAML mapping or list into plain values, and raises a usage error for anything else."""
     from cloudless.yamlfile.document import load_document
     from cloudless.yamlfile.loader import Mapping, Node, Scalar
 

@@ -34,12 +34,14 @@ def _data(secret: secret_pb2.Secret) -> dict[str, object]:
 
 
 def expiry(expires_at_ms: int, now_ms: int) -> str:
+    """Returns "never", "expired", or the time that is left, as "in ..."."""
     if not expires_at_ms:
         return "never"
     return f"in {span(expires_at_ms - now_ms)}" if expires_at_ms > now_ms else "expired"
 
 
 def size(secret: secret_pb2.Secret) -> str:
+    """Formats the total size of the secret's values in bytes."""
     return f"{sum(entry.size_bytes for entry in secret.entries)} bytes"
 
 

@@ -110,6 +110,7 @@ def summary(ports: Sequence[PublishedPort]) -> Iterator[str]:
 
 
 def _where(place: PublishedPort) -> str:
+    """Formats a published port as its address and port, followed by its node."""
     address = host_port(place.address, place.port) if place.address else f"port {place.port}"
     return f"{address} ({place.node})" if place.node else address
 

@@ -142,6 +142,7 @@ def _describe(app: App, service: service_pb2.Service) -> Iterator[str]:
 
 
 def _endpoint(endpoint: service_pb2.ServiceEndpoint) -> str:
+    """Returns the endpoint's replica id with its host name and unreadiness, or "outside" without one."""
     notes = ", ".join(filter(None, (endpoint.hostname, "not ready" if endpoint.not_ready else "")))
     return f"{endpoint.replica_id} ({notes})" if notes else endpoint.replica_id or "outside"
 

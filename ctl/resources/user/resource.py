@@ -29,6 +29,7 @@ def roles(bindings: Sequence[types_pb2.RoleBinding]) -> str:
 
 
 def _list_users(app: App, _query: Query) -> tuple[list[people_pb2.Person], int]:
+    """Lists all users with revision 0, and falls back to the older RPC during an upgrade."""
     try:
         return list(rpc.ListPeople(app.client, people_pb2.ListPeopleRequest()).people), 0
     except CloudlessError as error:
@@ -39,6 +40,7 @@ def _list_users(app: App, _query: Query) -> tuple[list[people_pb2.Person], int]:
 
 
 def is_older_coordinator(error: CloudlessError) -> bool:
+    """Returns whether the error's reason is UpgradeNotFinished."""
     return error.reason == "UpgradeNotFinished"
 
 

@@ -39,6 +39,7 @@ def check_result(check: volume_task_pb2.SnapshotCheck) -> str:
 
 
 def damaged_files(status: volume_pb2.VolumeStatus) -> list[str]:
+    """Returns display lines for the damaged files, the number of unlisted ones, and the missing paths."""
     report = status.damage.report
     more = [f"and {report.count - len(report.files)} more"] if report.count > len(report.files) else []
     return [
@@ -52,6 +53,7 @@ def damaged_files(status: volume_pb2.VolumeStatus) -> list[str]:
 
 
 def describe_integrity(volume: volume_pb2.PersistentVolume, now_ms: int) -> Iterator[str]:
+    """Yields the lines on the volume's last scrub, its damage and how to repair it."""
     status, scrub, damage = volume.status, volume.status.scrub, volume.status.damage
     if scrub.id and not scrub.finished_at_ms:
         yield pair("Scrub", f"running for {age(scrub.started_at_ms, now_ms)} {progress(scrub.progress)}".strip())

@@ -84,6 +84,7 @@ def describe_standby(volume: volume_pb2.PersistentVolume, now_ms: int) -> Iterat
 
 
 def describe_snapshots(app: App, volume: volume_pb2.PersistentVolume) -> Iterator[str]:
+    """Fetches the volume's snapshots, and yields lines on them, its schedule, failover and drain policy."""
     from cloudless.problems.unprotected import snapshot_policy
     from cloudless.resources.snapshotschedule.model import DEFAULT
     from cloudless.resources.volume.policy import KEEP

@@ -36,6 +36,7 @@ _OF_TRANSFERS: Final = ("transfer", "fill", "copyOf", "keptFrom", "standby", "sy
 
 
 def phase(volume: volume_pb2.PersistentVolume) -> str:
+    """Returns the phase to show, which is Deleting, Failed or Standby where those apply."""
     word = "Deleting" if volume.deleting else field_word(volume.status, "phase")
     if word in ("Ready", "Restoring") and volume.status.failed_at_ms:
         return "Failed"
@@ -91,6 +92,7 @@ def _size(volume: volume_pb2.PersistentVolume) -> str:
 
 
 def _used(volume: volume_pb2.PersistentVolume) -> str:
+    """Formats the used bytes, with a percentage unless the volume is thin; "" if none are reported."""
     status = volume.status
     if not status.node_size_bytes:
         return ""
@@ -100,6 +102,7 @@ def _used(volume: volume_pb2.PersistentVolume) -> str:
 
 
 def _status(volume: volume_pb2.PersistentVolume) -> dict[str, object]:
+    """Returns the volume's status as data for JSON or YAML output."""
     status = volume.status
     return {
         "phase": phase(volume),

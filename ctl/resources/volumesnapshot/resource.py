@@ -31,6 +31,7 @@ def phase(snapshot: volumesnapshot_pb2.VolumeSnapshot) -> str:
 
 
 def taken_at_ms(snapshot: volumesnapshot_pb2.VolumeSnapshot) -> int:
+    """Returns when the snapshot was started, or when it was created if it has not started."""
     return int(snapshot.status.started_at_ms or snapshot.created_at_ms)
 
 
@@ -52,6 +53,7 @@ def pause(ms: int) -> str:
 
 
 def message(snapshot: volumesnapshot_pb2.VolumeSnapshot) -> str:
+    """Returns the snapshot's status message, or else its progress."""
     return str(snapshot.status.message) or progress(snapshot.status.progress)
 
 

@@ -18,6 +18,7 @@ _STUB: Final = Stub(registered("Workflow"))
 
 
 def _schedule(workflow: workflow_pb2.Workflow) -> str:
+    """Formats the workflow's schedule or "-", and whether it is paused or suspended."""
     schedule = workflow.spec.schedule
     state = " (paused)" if workflow.paused else " (suspended)" if schedule.suspend else ""
     return f"{timing(schedule) or '-'}{state}"

@@ -119,6 +119,7 @@ def _dependency(dependency: spec_pb2.Dependency) -> str:
 
 
 def workload_events(events: Sequence[types_pb2.Event], now_ms: int) -> Iterator[str]:
+    """Yields the `Events` block for the given events, with the resource that each concerns."""
     cells = [
         [age(event.time_ms, now_ms), event.type, event.resource.rpartition("/")[2], event.description]
         for event in events

@@ -22,6 +22,7 @@ def of_workload(spec: spec_pb2.WorkloadSpec) -> Iterator[str]:
 
 
 def limits(resources: spec_pb2.Resources) -> str:
+    """Formats the stated limits, and notes if memory is bounded only by what the node's owner lends."""
     stated = amounts(resources.limits)
     if not resources.unlimited or resources.limits.memory_bytes:
         return stated

@@ -34,6 +34,7 @@ def described(app: App, namespace: str, workloads: Sequence[str]) -> Iterator[st
 
 
 def _client(client: sleep_pb2.RecentClient) -> str:
+    """Describes a client in one line, by its HTTP request or by the port that it connected to."""
     if client.path:
         return f"{client.address} ({client.user_agent or 'no user agent'}) requested {client.path}"
     return f"{client.address or 'a client of a node'} connected to port {client.port}"

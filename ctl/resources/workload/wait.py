@@ -54,6 +54,7 @@ def available(
 
 
 def print_available(app: App, workload: types_pb2.Workload) -> None:
+    """Prints one line: the state of a job's runs, or that the workload has completed or is available."""
     name, status = f"workload/{workload.metadata.name}", workload.status
     if verdicts.has_runs(workload):
         app.print(f"{name} is {verdicts.status(workload).lower()}: {status.message}")

@@ -180,6 +180,7 @@ def _annotation(descriptor: Mapping[str, object], key: str) -> str:
 
 
 def _annotated_names(descriptor: Mapping[str, object]) -> tuple[str, ...]:
+    """Returns the first valid image name in the annotations as a tuple of one, or an empty tuple."""
     for key in ("io.containerd.image.name", "org.opencontainers.image.ref.name"):
         name = _annotation(descriptor, key)
         # A bare tag, as some tools write, is not an image name.
@@ -250,6 +251,7 @@ def _image_of(
 
 
 def _check_architecture(config: Mapping[str, object], platform: Platform) -> None:
+    """Raises BadArchive if the image's config names another OS or architecture than the platform."""
     if config.get("os", platform.os) != platform.os or config.get("architecture") not in (
         None,
         "",
@@ -284,6 +286,7 @@ def _layer(index: TarIndex, descriptor: Mapping[str, object]) -> Blob:
 
 
 def _docker_images(file: BinaryIO, index: TarIndex) -> Iterator[ArchivedImage]:
+    """Yields each image of `docker save` output, with hashed layers and a generated OCI manifest."""
     data = read_bytes(file, index.find("manifest.json"), limit=DOCUMENT_BYTES_MAX)
     try:
         entries = json.loads(data)

@@ -57,6 +57,7 @@ async def has_blob(client: Client, digest: str) -> bool:
 
 
 async def read_document(client: Client, digest: str) -> Mapping[str, object]:
+    """Returns a blob of the content store as parsed JSON, and raises Corrupt if it is malformed."""
     try:
         return parse_document(await read_blob(client, digest))
     except BadArchive as error:
@@ -211,6 +212,7 @@ def _as_disk_full(error: CloudlessError) -> CloudlessError:
 
 
 async def set_labels(client: Client, digest: str, labels: Mapping[str, str]) -> None:
+    """Sets these labels on the blob, and leaves its other labels unchanged."""
     request = content_pb2.UpdateRequest(info=content_pb2.Info(digest=digest, labels=dict(labels)))
     request.update_mask.paths.extend(f"labels.{name}" for name in labels)
     if labels:

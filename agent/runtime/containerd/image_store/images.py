@@ -161,6 +161,7 @@ class ImageStore:
         return "" if stored is None else str(stored.target.digest)
 
     async def origin(self, reference: str) -> Origin:
+        """Returns the origin in the stored image's label, or UNKNOWN if the image or the label is missing."""
         stored = await self._find(reference)
         label = "" if stored is None else stored.labels.get(_ORIGIN, "")
         return next((origin for origin in Origin if origin == label), Origin.UNKNOWN)
@@ -293,6 +294,7 @@ class ImageStore:
         raise missing
 
     async def _describe(self, image: images_pb2.Image) -> Image:
+        """Returns the image with its manifest's digest and size; an incomplete image has size 0."""
         digest, size = image.target.digest, 0
         try:
             digest, document = await self._manifest(image.target.digest)
@@ -320,6 +322,7 @@ class ImageStore:
         await self.unpack(image.layers, image.diff_ids)
 
     async def _write(self, blob: archive.Blob, file: Any, *, labels: Mapping[str, str]) -> None:
+        """Writes the blob from the file into the content store, while holding the blob's lock."""
         async with self.blob_lock(blob.digest):
             await content.write_blob(self._client, blob, file, labels=labels)
 
@@ -406,6 +409,7 @@ class ImageStore:
             raise
 
     async def _remove_snapshot(self, key: str) -> None:
+        """Removes the snapshot, and only logs a failure."""
         try:
             request = snapshots_pb2.RemoveSnapshotRequest(snapshotter=self.snapshotter, key=key)
             await self._client.call(self._client.snapshots.Remove, request)

@@ -66,6 +66,7 @@ class Puller:
             return await self._pull(reference, progress)
 
     async def _pull(self, reference: Reference, progress: Progress) -> Image:
+        """Fetches, unpacks and names the image under a lease, and returns its description."""
         async with self._client.kept_lease(lease_name(reference)):
             try:
                 top = await self._sources.manifest(reference, reference.digest, progress)
@@ -155,6 +156,7 @@ class Puller:
             await asyncio.to_thread(check_space, folder, needed=needed)
 
     async def _unpack(self, found: _Found, arrived: Sequence[asyncio.Event], progress: Progress) -> None:
+        """Unpacks the layers in order, each as soon as it has arrived, and counts them in `progress`."""
         parent = ""
         chains = chain_ids(found.diff_ids)
         for at, (layer, diff_id, chain) in enumerate(zip(found.layers, found.diff_ids, chains, strict=True)):

@@ -127,6 +127,7 @@ def read_bytes(file: BinaryIO, member: Member, *, limit: int) -> bytes:
 
 
 def _read(file: BinaryIO, offset: int, size: int) -> bytes:
+    """Returns exactly `size` bytes at the offset, or raises BadArchive if the file ends first."""
     file.seek(offset)
     data = file.read(size)
     if len(data) != size:
@@ -141,6 +142,7 @@ def _verify_checksum(header: bytes) -> None:
 
 
 def _parse_number(field: bytes) -> int:
+    """Parses a tar header's octal or base-256 number, or raises BadArchive."""
     if field[0] & 0x80:  # GNU base 256
         value = int.from_bytes(bytes([field[0] & 0x7F]) + field[1:], "big")
     else:

@@ -75,6 +75,7 @@ def model_text(text: str) -> str:
 
 
 def _memory_bytes(annotations: Mapping[str, str]) -> int:
+    """Returns the device's annotated memory, at most 1 PiB, or 0 if it is missing or malformed."""
     with contextlib.suppress(QuantityError):
         return min(parse_bytes(annotations.get(MEMORY, "0")), 2**50)
     return 0

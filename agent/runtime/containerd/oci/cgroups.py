@@ -76,6 +76,7 @@ def _remove_tree(directory: Path) -> None:
 
 
 def _directories(directory: Path) -> list[Path]:
+    """Returns the direct subdirectories, or an empty list if the directory cannot be read."""
     try:
         return [entry for entry in directory.iterdir() if entry.is_dir()]
     except OSError:

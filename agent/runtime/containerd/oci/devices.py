@@ -75,6 +75,7 @@ def _nodes(device: Device, real: str) -> list[dict[str, object]]:
 
 
 def _walk_device_files(directory: str, target: str) -> Iterator[dict[str, object]]:
+    """Yields an OCI device entry for each file below the directory, at its path below `target`."""
     for parent, _, names in os.walk(directory):
         for name in sorted(names):
             yield _node(f"{parent}/{name}", f"{target}{parent.removeprefix(directory)}/{name}")

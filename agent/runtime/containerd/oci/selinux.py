@@ -70,6 +70,7 @@ def _label_entries(root: Path, value: bytes) -> None:
 
 
 def _read_label(path: Path) -> bytes:
+    """Returns the file's SELinux label without following links, or empty bytes on an error."""
     with contextlib.suppress(OSError):
         return os.getxattr(path, _ATTRIBUTE, follow_symlinks=False)
     return b""

@@ -56,6 +56,7 @@ def remove(shared: SharedNamespaces) -> None:
 
 
 def _mount_shm(path: Path, size_bytes: int, owner: int) -> None:
+    """Creates the directory, and mounts a tmpfs of this size and owner on it."""
     path.mkdir(exist_ok=True, mode=0o700)
     options = f"mode=1777,size={size_bytes},uid={owner},gid={owner}".encode()
     flags = ctypes.c_ulong(_MS_NOSUID | _MS_NODEV | _MS_NOEXEC)

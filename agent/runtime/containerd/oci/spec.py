@@ -179,6 +179,7 @@ def _rlimit(limit: Ulimit) -> dict[str, Any]:
 
 
 def _init_mount(host: Host) -> dict[str, Any]:
+    """Returns the read-only bind mount of the init program, or raises if the node has none."""
     if not host.init_program:
         raise FailedPrecondition(
             "this node has no init program for containers", reason="FeatureMissing", remedy="install tini or catatonit"
@@ -408,6 +409,7 @@ def _seccomp(
 
 
 def _sysctls(context: SecurityContext, provided: SandboxResources, *, rootless: bool) -> dict[str, str]:
+    """Returns the defaults for an own network plus the context's sysctls, and refuses unsafe ones."""
     settings: dict[str, str] = {}
     if provided.network_namespace is not None:
         # In the replica's own network, ping and low ports need no capability.
@@ -424,6 +426,7 @@ def _sysctls(context: SecurityContext, provided: SandboxResources, *, rootless: 
 
 
 def _namespaces(context: SecurityContext, provided: SandboxResources) -> list[dict[str, str]]:
+    """Returns the OCI namespaces that the container creates or joins, omitting those of the host."""
     shared = {"pid"} if context.host_pid else set()
     shared |= {"ipc"} if context.host_ipc else set()
     kinds = [{"type": kind} for kind in ("pid", "ipc", "uts", "mount", "cgroup") if kind not in shared]
@@ -441,6 +444,8 @@ def _namespaces(context: SecurityContext, provided: SandboxResources) -> list[di
 def _mounts(
     sandbox: Sandbox, container: Container, provided: SandboxResources, *, privileged: bool, host_ipc: bool
 ) -> list[dict[str, Any]]:
+    """Returns all of the container's OCI mounts: system file systems, volumes and injected files."""
+
     def mount(target: str, kind: str, *options: str, source: str = "") -> dict[str, Any]:
         return {"destination": target, "type": kind, "source": source or kind, "options": list(options)}
 

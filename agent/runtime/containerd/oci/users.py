@@ -89,6 +89,7 @@ def _entry(text: str, name: str) -> list[str] | None:
 
 
 def _group_id(group: str, name: str) -> int:
+    """Returns the gid for a number, or for a name in `group`, the text of /etc/group; raises if unknown."""
     if name.isdecimal():
         return _parse_id(name)
     if (found := _entry(group, name)) is None:

@@ -106,6 +106,7 @@ class Directories:
             remove_tree(directory, ignore_errors=True)
 
     def remove_all(self) -> None:
+        """Removes the files of every replica, and then all of the parent directories."""
         for replica_id in self.known():
             self.remove(replica_id)
         for directory in (self._logs, self._replicas, self.fifos, self.starts, self.manifests):
@@ -143,6 +144,7 @@ def own_configuration(host: str, *, resolver: str, namespace: str) -> str:
 
 
 def _is_loopback_server(line: str) -> bool:
+    """Returns whether a line of resolv.conf names a name server on the loopback network."""
     words = line.split()
     return len(words) > 1 and words[0] == "nameserver" and words[1].startswith(_LOOPBACK_RESOLVERS)
 

@@ -29,10 +29,12 @@ class Addresses:
 
 
 def hostname(sandbox: Sandbox) -> str:
+    """Returns the spec's host name, or else one derived from the replica's name or id."""
     return sandbox.spec.hostname or default_hostname(sandbox.name or sandbox.replica_id)
 
 
 def default_hostname(name: str) -> str:
+    """Returns the name cut to the longest host name, without trailing hyphens, dots or underscores."""
     return name[:_HOSTNAME_MAX].rstrip("-._")
 
 

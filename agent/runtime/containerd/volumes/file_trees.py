@@ -41,6 +41,7 @@ class Ownership:
         path.chmod(mode if self.fs_group is None else mode | stat.S_IRUSR | stat.S_IRGRP)
 
     def make_directories(self, root: Path, parts: Parts) -> Path:
+        """Creates the missing directories from `root` down with this ownership, and returns the deepest."""
         for depth in range(len(parts) + 1):
             path = root.joinpath(*parts[:depth])
             if not path.is_dir():

@@ -128,6 +128,7 @@ def copy_tree(image: RootFilesystem, source: Entry, target: Path, first_id: int)
 
 
 def copy_metadata(entry: Entry, path: Path, first_id: int) -> None:
+    """Copies the entry's owner, shifted by `first_id`, its times, and its mode less files' set-id bits."""
     status = entry.status
     os.chown(path, first_id + status.st_uid, first_id + status.st_gid, follow_symlinks=False)
     if not stat.S_ISLNK(status.st_mode):

@@ -219,6 +219,7 @@ class Storage:
         self._redacted.pop(replica_id, None)
 
     def remove_all(self) -> None:
+        """Removes the storage of every replica, and then the root directory if it is empty."""
         for replica_id in self.known():
             self.remove(replica_id)
         with contextlib.suppress(OSError):

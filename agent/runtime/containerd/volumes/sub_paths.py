@@ -130,6 +130,7 @@ def _open(parent: int, name: str, *, like: os.stat_result | None) -> int:
 
 
 def _make_directory(parent: int, name: str, like: os.stat_result) -> None:
+    """Creates a private directory in `parent`, as the owner of `like` if the agent's id is unmapped."""
     try:
         os.mkdir(name, 0o700, dir_fd=parent)
     except OSError as error:

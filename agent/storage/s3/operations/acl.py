@@ -16,6 +16,7 @@ _EVERYONE: Final = "http://acs.amazonaws.com/groups/global/AllUsers"
 
 
 async def get(call: Call) -> None:
+    """Replies with the ACL: full control for the owner, and read access for everyone if it is public."""
     grants = [("Group", {"URI": _EVERYONE}, "READ")] if await _is_public(call) else []
     markup = [
         documents.Markup(f'<Grantee {_TYPE}="{kind}">{documents.joined([who])}</Grantee><Permission>{may}</Permission>')
@@ -53,6 +54,7 @@ async def of_new_object(call: Call) -> bool:
 
 
 async def _check_public_allowed(call: Call) -> None:
+    """Raises if the bucket's spec blocks public access."""
     if not public.is_open((await buckets.spec_of(call)).public_access):
         raise public.blocked(call.request.bucket)
 
@@ -71,6 +73,7 @@ def _parse(data: bytes, namespace: str) -> bool:
 
 
 async def _is_public(call: Call) -> bool:
+    """Returns whether the requested object is public-read, or the bucket listable if there is no key."""
     if call.request.key:
         return (await read.find_requested(call)).record.attributes.public_read
     return (await call.bucket(fresh=True)).record.permissions.listable

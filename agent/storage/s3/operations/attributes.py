@@ -66,6 +66,7 @@ def to_headers(attributes: ObjectAttributes, query: Mapping[str, str]) -> dict[s
 
 
 def tags_of_header(headers: Mapping[str, str]) -> list[BucketTag]:
+    """Returns the validated, sorted tags of `x-amz-tagging`, or none if the header is absent."""
     if "x-amz-tagging" not in headers:
         return []
     return _checked_tags(list(parse_query(headers["x-amz-tagging"]).items()), OBJECT_TAGS_MAX)
@@ -80,6 +81,7 @@ def tag_fields(tags: Iterable[BucketTag]) -> list[dict[str, str]]:
 
 
 def _checked_tags(pairs: Sequence[tuple[str, str]], limit: int) -> list[BucketTag]:
+    """Returns the pairs as sorted tags, or raises InvalidTag for too many, duplicate or invalid ones."""
     if len(pairs) > limit or len(dict(pairs)) < len(pairs):
         raise S3Error("InvalidTag", f"there may be at most {limit} tags, with distinct keys")
     if any(not 0 < len(key) <= 128 or len(value) > 256 or _UNSAFE.search(key + value) for key, value in pairs):
@@ -88,6 +90,7 @@ def _checked_tags(pairs: Sequence[tuple[str, str]], limit: int) -> list[BucketTa
 
 
 def quoted(etag: str) -> str:
+    """Returns the ETag in double quotes, without characters that are unsafe in a header."""
     return f'"{_UNSAFE.sub("", etag)}"'
 
 

@@ -65,6 +65,7 @@ async def head(call: Call) -> None:
 
 
 async def get_location(call: Call) -> None:
+    """Checks that the bucket exists, and replies with an empty location, which means us-east-1."""
     await call.bucket(fresh=True)
     await call.reply("LocationConstraint", "")  # empty means us-east-1
 
@@ -90,6 +91,7 @@ def _parse_versioning(data: bytes) -> str:
 
 
 async def spec_of(call: Call) -> BucketSpec:
+    """Fetches the bucket afresh, bypassing the cache, and returns its spec."""
     return (await call.bucket(fresh=True)).record.spec
 
 

@@ -67,6 +67,7 @@ def parse_range(text: str) -> tuple[int, int] | None:
 
 
 def resolve_range(wanted: tuple[int, int], size: int) -> tuple[int, int]:
+    """Returns the range's start and exclusive stop within the size, or raises InvalidRange."""
     start, stop = wanted
     start = max(0, size + start) if start < 0 else start
     if start >= size:

@@ -101,6 +101,7 @@ async def _source(call: Call) -> read.Found:
 
 
 def _source_range(text: str | None, size: int) -> tuple[int, int]:
+    """Parses `bytes=FIRST-LAST` to a start and exclusive stop, or returns the whole size for None."""
     if text is None:
         return 0, size
     match = re.fullmatch(r"bytes=([0-9]{1,18})-([0-9]{1,18})", text)

@@ -19,6 +19,7 @@ class _Listing:
     """Holds the logic that the four listings share."""
 
     def __init__(self, call: Call, limit_parameter: str) -> None:
+        """Reads the prefix, delimiter and page size from the query, and refuses an unknown encoding type."""
         self.call, self.query = call, call.request.query
         self.prefix, self.delimiter = self.query.get("prefix", ""), self.query.get("delimiter", "")
         self.limit = call.page_size(limit_parameter)

@@ -40,6 +40,7 @@ async def abort(call: Call) -> None:
 
 
 async def parts_of(call: Call, bucket: OpenBucket, *, limit: int, after: int = 0) -> pb.ListPartsResponse:
+    """Fetches the requested upload with up to `limit` of its parts after this number."""
     key, upload_id = call.request.key, call.request.query["uploadId"]
     request = pb.ListPartsRequest(access=bucket.access, key=key, upload_id=upload_id, after_number=after, limit=limit)
     response: pb.ListPartsResponse = await call.objects("ListParts", request)
@@ -47,6 +48,7 @@ async def parts_of(call: Call, bucket: OpenBucket, *, limit: int, after: int = 0
 
 
 def checksum_fields(upload: pb.UploadRecord) -> dict[str, str]:
+    """Returns the XML fields for the upload's checksum algorithm and type, or none without a checksum."""
     checksum = upload.attributes.checksum
     fields = {"ChecksumAlgorithm": checksum.algorithm, "ChecksumType": checksums.type_of(checksum)}
     return fields if checksum.algorithm else {}

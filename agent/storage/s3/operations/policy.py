@@ -35,6 +35,7 @@ async def put(call: Call) -> None:
 
 
 async def delete(call: Call) -> None:
+    """Clears the bucket's policy, and replies with status 204."""
     await buckets.permit(call, "policy", "")
     await call.exchange.send(204)
 
@@ -47,6 +48,7 @@ async def get_status(call: Call) -> None:
 
 
 async def get_block(call: Call) -> None:
+    """Replies with all public access block flags set to whether the bucket blocks public access."""
     await call.reply(_BLOCK_ROOT, dict.fromkeys(_BLOCKS, await _is_blocked(call)))
 
 

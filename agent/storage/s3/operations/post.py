@@ -39,6 +39,7 @@ def as_request(request: Request, fields: Mapping[str, str]) -> Request:
 
 
 async def post_object(call: Call) -> None:
+    """Stores the form's file, and replies with the redirect or the status that the form asks for."""
     request, headers = call.request, await write.store_object(call)
     redirect, status = request.query[_ANSWER[0]] or request.query[_ANSWER[1]], request.query[_ANSWER[2]]
     if re.match("https?://", redirect):

@@ -38,6 +38,7 @@ class Found:
     parts: Sequence[pb.PartRecord]
 
     async def extents(self, start: int, stop: int) -> Sequence[pb.Extent]:
+        """Fetches the extents that hold this byte range of the object."""
         request = pb.ListExtentsRequest(access=self.bucket.access, data_id=self.record.data_id, start=start, stop=stop)
         response: pb.ListExtentsResponse = await self.call.objects("ListExtents", request)
         return list(response.extents)
@@ -59,6 +60,7 @@ async def find(call: Call, bucket: OpenBucket, *, key: str, version_id: str, **o
 
 
 async def find_requested(call: Call, **options: object) -> Found:
+    """Looks up the object and version that the request names in its bucket, and raises if it is missing."""
     return await find(call, await call.bucket(), key=call.request.key, version_id=call.version_id, **options)
 
 
@@ -69,6 +71,7 @@ def part_number(text: str) -> int:
 
 
 async def get(call: Call) -> None:
+    """Serves GetObject or HeadObject, for the whole object, a byte range or one part."""
     request = call.request
     wanted = conditions.parse_range(request.headers.get("range", ""))
     part = part_number(request.query["partNumber"]) if "partNumber" in request.query else 0
@@ -118,6 +121,7 @@ async def send(found: Found, wanted: tuple[int, int] | None, part: int = 0, *, s
 
 
 async def _send_range(found: Found, status: int, headers: dict[str, str], start: int, stop: int) -> None:
+    """Sends the response with this byte range as its body, reading the first piece before the head."""
     call = found.call
     if found.record.size > SMALL_BYTES:
         await call.hold(call.backend.transfers)

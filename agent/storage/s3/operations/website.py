@@ -31,6 +31,7 @@ async def get(call: Call) -> None:
 
 
 async def put(call: Call) -> None:
+    """Sets the bucket's index and error pages from the body, and keeps its single-page setting."""
     document = await call.parse_body(lambda data: documents.parse(data, _ROOT, "IndexDocument", "ErrorDocument"))
     pages = BucketWebsite(
         index_page=document.node("IndexDocument", "Suffix").text("Suffix"),
@@ -42,6 +43,7 @@ async def put(call: Call) -> None:
 
 
 async def delete(call: Call) -> None:
+    """Removes the bucket's website configuration, and replies with status 204."""
     await buckets.configure(call, "website", None)
     await call.exchange.send(204)
 

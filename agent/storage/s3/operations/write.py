@@ -54,6 +54,7 @@ async def put_part(call: Call) -> None:
 
 
 async def _store_body(call: Call, bucket: OpenBucket) -> Stored:
+    """Writes the request's body as chunks without committing, and returns its blob, ETag and checksum."""
     if "content-range" in call.request.headers:
         raise not_implemented("writing a range of an object")
     if not call.body.small:
@@ -65,6 +66,7 @@ async def _store_body(call: Call, bucket: OpenBucket) -> Stored:
 async def commit_object(
     call: Call, bucket: OpenBucket, stored: Stored, described: pb.ObjectAttributes, condition: pb.WriteCondition | None
 ) -> pb.ObjectRecord:
+    """Commits the stored blob as the request's object, and returns its record with these attributes."""
     if stored.checksum:
         described.checksum.CopyFrom(stored.checksum)
 

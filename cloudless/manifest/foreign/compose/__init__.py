@@ -202,6 +202,7 @@ def _enabled(defined: Reader, project: Project, unselected: set[str]) -> Iterato
 
 
 def _networks(source: Reader) -> list[str]:
+    """Returns the names in the `networks` entry of the source, or an empty list."""
     listed = as_mapping(source.node.items.get("networks")) if source.node is not None else None
     return list(listed.items) if isinstance(listed, Mapping) else []
 

@@ -30,6 +30,7 @@ def reserved(names: Iterable[str]) -> list[str]:
 def in_app(
     project: Project, names: Names, attachment: Attachment, networks: Networks, reserved: list[str]
 ) -> dict[str, object]:
+    """Returns the `inApp` value: the service's aliases, the reserved names, and its networks."""
     container = {f"{project.name}-{names.service}-1": attachment.at}  # as Compose names it
     shared = {name: at for name, at in (container | dict(names.on_networks)).items() if is_host_name(name)}
     rows = [

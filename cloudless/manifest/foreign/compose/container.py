@@ -158,6 +158,7 @@ def _environment(source: Reader, container: Writer, variables: Values) -> None:
 
 
 def _health_check(source: Reader, container: Writer) -> None:
+    """Writes a Compose health check into the container's `healthCheck`, unless it is disabled."""
     test, at = source.take("test"), source.place("test")
     words = [source.text_of(item, "test") for item in as_list(test)]
     if isinstance(test, Scalar):

@@ -97,6 +97,7 @@ def _resources(source: Reader, resources: Reader, container: Writer) -> None:
 
 
 def _placement(source: Reader, placement: Reader, target: Writer, replicas: int) -> None:
+    """Writes constraints, platform, preferences and the per-node limit as the workload's placement."""
     selector, excluded = MappingNode(*placement.at), []
     for text, at in strings(placement, "constraints").items():
         path = placement.below("constraints")

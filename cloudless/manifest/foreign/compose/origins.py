@@ -49,6 +49,7 @@ class Line(int):
     substitution: Substitution | None = None
 
     def __new__(cls, number: int, scope: Scope, parent: Line | None = None, step: str = "") -> Self:
+        """Returns a line number that also carries its scope, its parent line and the step between them."""
         line = super().__new__(cls, number)
         line.scope, line.parent, line.step = scope, parent, step
         return line
@@ -59,6 +60,7 @@ class Line(int):
 
 
 def scope_of(at: At) -> Scope:
+    """Returns the scope that the position's line carries, or an empty scope for a plain number."""
     return at[0].scope if isinstance(at[0], Line) else Scope()
 
 

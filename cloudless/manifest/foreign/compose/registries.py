@@ -52,6 +52,7 @@ def _add(project: Project, scope: str, login: Reader, workloads: Sequence[Writer
 
 
 def _pulls_from(workload: Writer, scope: str) -> bool:
+    """Returns whether any container or init container has an image in this registry or repository."""
     containers = (
         container for key in ("containers", "initContainers") for container in items_below(workload.node, "spec", key)
     )

@@ -56,6 +56,7 @@ def privileges(source: Reader, target: Writer, container: Writer) -> None:
 
 
 def _selects_gpus(source: Reader) -> bool:
+    """Returns whether the service lists GPUs in `gpus`, or else reserves devices under `deploy`."""
     node: Node | None = source.node
     for key in ("gpus",) if "gpus" in source else ("deploy", "resources", "reservations", "devices"):
         node = node.items.get(key) if isinstance(node, Mapping) else None
@@ -63,6 +64,7 @@ def _selects_gpus(source: Reader) -> bool:
 
 
 def set_user(source: Reader, target: Writer, context: str) -> None:
+    """Writes Compose's `user[:group]` into the security context, as ids if numeric and else as names."""
     at, (user, _, group) = source.place("user"), source.word("user").partition(":")
     for by_number, by_name, text in (("runAsUser", "user", user), ("runAsGroup", "group", group)):
         if re.fullmatch("[0-9]{1,10}", text):
@@ -96,6 +98,7 @@ def _option(source: Reader, target: Writer, option: str, at: At) -> None:
 
 
 def _devices(source: Reader, container: Writer) -> None:
+    """Adds the service's devices, paths or CDI names, to the container; the last for a target wins."""
     found: dict[str, tuple[dict[str, str | None], At]] = {}
     for index, node in enumerate(source.nodes("devices")):
         if isinstance(node, Mapping):

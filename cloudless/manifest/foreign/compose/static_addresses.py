@@ -84,6 +84,7 @@ def _named_in(target: Writer) -> set[str]:
 
 
 def _texts(node: Node | None) -> Iterator[str]:
+    """Yields the text of every scalar value at or below the node, without the keys."""
     if isinstance(node, Scalar):
         yield node.text
         return

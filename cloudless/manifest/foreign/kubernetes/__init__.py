@@ -127,6 +127,7 @@ def _is_optional(webhooks: Node) -> bool:
 
 
 def _closest_kind(kind: str) -> str:
+    """Returns the known kind that most resembles this one, or "" if none is close."""
     by_lower = {name.lower(): name for name in KINDS}
     close = difflib.get_close_matches(unicodedata.normalize("NFKC", kind[:60]).lower(), by_lower, n=1, cutoff=0.75)
     return by_lower[close[0]] if close else ""
@@ -143,6 +144,7 @@ def _controller(metadata: Reader, configs: ObjectIndex, namespace: str) -> str:
 
 
 def _convert_metadata(source: Reader, target: Writer, root: Node) -> None:
+    """Writes the object's name, namespace, labels and annotations, generating or adapting the name."""
     target.put("metadata", Writer(source.at).node, source.at)
     kind, name, prefix = word(root, "kind"), source.word("name"), source.word("generateName")
     if prefix and not name:

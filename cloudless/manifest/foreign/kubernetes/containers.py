@@ -107,6 +107,7 @@ def cdi_device(name: str, at: tuple[int, int]) -> Node:
 
 
 def _mount(source: Reader) -> Writer:
+    """Converts a volume mount, and warns of or refuses its mount propagation."""
     written = text_fields(source, "name", "subPath", "subPathExpr")
     written.text("mountPath", _absolute(source.word("mountPath")), source.place("mountPath"))
     put_switch(written, "readOnly", source, "readOnly")
@@ -119,6 +120,7 @@ def _mount(source: Reader) -> Writer:
 
 
 def _probe(source: Reader) -> Writer:
+    """Converts a Kubernetes probe's action, timings and thresholds, and returns their writer."""
     written = action(source)
     if tcp := source.inner("tcpSocket"):
         written.put("tcp", _destination(tcp).node, tcp.at)

@@ -33,6 +33,7 @@ class ObjectIndex:
     bindings: dict[tuple[str, str], Node] | None = None  # see `persistent_volumes`; None until they are needed
 
     def add(self, root: Node, default_namespace: str) -> None:
+        """Indexes the object by kind, namespace and name, and notes what other objects need from it."""
         kind, name = text_below(root, "kind"), text_below(root, "metadata", "name")
         namespace = text_below(root, "metadata", "namespace") or default_namespace
         self.objects[kind, namespace, name] = root

@@ -106,6 +106,7 @@ def _share(source: Reader, namespace: str) -> shares.Share | None:
 
 
 def _csi_share(csi: Reader, namespace: str) -> shares.Share | None:
+    """Returns the NFS or SMB share of a CSI source, or refuses any other driver and returns None."""
     kind, read_only = _DRIVERS.get(csi.word("driver")), bool(switch(csi, "readOnly"))
     values = {key.lower(): text for key, text, _ in csi.entries("volumeAttributes")}
     secrets = []

@@ -92,6 +92,7 @@ def downward(source: Reader, target: Writer, prefix: str) -> None:
 
 
 def _warn_of_service_links(source: Reader, variables: Sequence[Node]) -> None:
+    """Warns of `$(VAR)` references in env, command or args to service variables that are not defined."""
     defined = {text_below(variable, "name") for variable in variables}
     texts = {"env": [text_below(variable, "value") for variable in variables]}
     texts |= {key: [text_below(item) for item in items_below(source.node, key)] for key in ("command", "args")}

@@ -93,6 +93,7 @@ def _is_equality(expression: Node) -> bool:
 
 
 def _node_term(source: Reader) -> Writer:
+    """Converts a node selector term, merging its expressions and fields into `matchExpressions`."""
     written = Writer(source.at)
     rows = [requirement(item, _NODE_LABELS).node for item in source.items("matchExpressions")]
     rows += [requirement(item, {"metadata.name": "node"}).node for item in source.items("matchFields")]
@@ -136,6 +137,7 @@ def _pod_term(source: Reader, weight: int, namespace: str, labels: Mapping[str, 
 
 
 def _put_topology_key(source: Reader, written: Writer) -> None:
+    """Writes the `topologyKey`, translating a well-known Kubernetes node label to the native one."""
     key = source.word("topologyKey")
     written.text("topologyKey", _NODE_LABELS.get(key, key), source.place("topologyKey"))
 

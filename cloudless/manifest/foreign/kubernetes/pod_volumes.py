@@ -82,6 +82,7 @@ def _without_last_slash(path: str) -> str:
 
 
 def _empty_dir(source: Reader) -> Writer:
+    """Converts an `emptyDir`'s medium, size limit and mode, and refuses media other than Memory."""
     written, medium = Writer(source.at), source.word("medium")
     if medium == "Memory":
         written.switch("memory", on=True, at=source.place("medium"))
@@ -93,6 +94,7 @@ def _empty_dir(source: Reader) -> Writer:
 
 
 def _put_mode(target: Writer, source: Reader, key: str, default: int | None = None) -> None:
+    """Writes the file mode or the default as octal text, and refuses 0 or a mode out of range."""
     mode = integer(source, key)
     if mode == 0:
         source.refuse(key, "not supported: the mode 0 cannot be set", "use 0400")
@@ -145,6 +147,7 @@ def _config_files(source: Reader, volume: str, configs: ObjectIndex, namespace: 
 
 
 def _downward_files(source: Reader) -> list[Node]:
+    """Returns the converted items of a downward API volume, each with its path, field and mode."""
     rows: list[Node] = []
     for item in source.items("items"):
         row = text_fields(item, "path")
@@ -155,6 +158,7 @@ def _downward_files(source: Reader) -> list[Node]:
 
 
 def _projected(source: Reader, volume: str, configs: ObjectIndex, namespace: str) -> Writer:
+    """Converts a projected volume's sources into lists of config maps, secrets and downward files."""
     rows: dict[str, list[Node]] = {"configMaps": [], "secrets": [], "downward": []}
     for projection in source.items("sources"):
         if config := projection.inner("configMap"):

@@ -128,6 +128,7 @@ def _service_account(source: Reader, target: Writer, configs: ObjectIndex, names
 
 
 def _convert_security(source: Reader, target: Writer, containers: list[Writer]) -> None:
+    """Writes the Pod's security context and host namespaces; the `nvidia` runtime becomes GPU devices."""
     written = Writer(source.at)
     rights(source.inner("securityContext"), written)
     for key in ("hostNetwork", "hostPID", "hostIPC", "hostUsers"):
@@ -143,6 +144,7 @@ def _convert_security(source: Reader, target: Writer, containers: list[Writer]) 
 
 
 def _convert_host_names(source: Reader, target: Writer, name: str) -> None:
+    """Writes the Pod's hostname, which defaults to its name, its subdomain and its host aliases."""
     target.text("spec.hostname", name[:63].rstrip("-."), source.at)
     for key in ("hostname", "hostnameOverride"):
         put_word(target, "spec.hostname", source, key)
@@ -156,6 +158,7 @@ def _convert_host_names(source: Reader, target: Writer, name: str) -> None:
 
 
 def _dns(source: Reader, target: Writer) -> None:
+    """Writes `dnsConfig` and a `dnsPolicy` of None to `spec.dns`, and refuses an unknown policy."""
     config, policy = source.inner("dnsConfig"), source.word("dnsPolicy")
     written = Writer(config.at)
     for key in ("nameservers", "searches"):

@@ -60,6 +60,7 @@ def _rule(source: Reader, peers: str, configs: ObjectIndex) -> Node:
 
 
 def _peer(source: Reader, configs: ObjectIndex, *, incoming: bool) -> Node:
+    """Converts a NetworkPolicy peer's selectors or IP block, and reports a peer that is empty."""
     written = Writer(source.at)
     if pods := source.inner("podSelector"):
         written.put("replicas", label_selector(pods).node, pods.at)
@@ -141,6 +142,7 @@ def autoscaler(source: Reader, target: Writer, _configs: ObjectIndex, _namespace
 
 
 def _metric(source: Reader) -> Node | None:
+    """Converts an autoscaler's resource metric with its target; returns None for other metrics."""
     written = Writer(source.at)
     kind = source.word("type")
     measured = source.inner("containerResource" if kind == "ContainerResource" else "resource")
@@ -161,6 +163,7 @@ def _metric(source: Reader) -> Node | None:
 
 
 def _scaling_rules(source: Reader) -> Node:
+    """Converts an autoscaler's scale-up or scale-down behavior: its window, selection and policies."""
     written = Writer(source.at)
     at = source.place("stabilizationWindowSeconds")
     written.number("stabilizationSeconds", integer(source, "stabilizationWindowSeconds"), at)

@@ -187,6 +187,7 @@ def stateful_set(source: Reader, target: Writer) -> None:
 
 
 def _drop_hostname(source: Reader, target: Writer, name: str) -> None:
+    """Removes `spec.hostname` from the converted workload with a warning, if it is set."""
     if text_below(target.node, "spec", "hostname"):
         source.warn("template", f"its hostname is ignored, as in Kubernetes: each replica has the name {name}")
         spec = below(target.node, "spec")
@@ -195,6 +196,7 @@ def _drop_hostname(source: Reader, target: Writer, name: str) -> None:
 
 
 def _claim_template(source: Reader) -> Node:
+    """Converts a volumeClaimTemplate into a per-replica persistent volume, and returns its node."""
     written, metadata = Writer(source.at), source.inner("metadata")
     put_word(written, "name", metadata, "name")
     written.put("persistent.perReplica", Writer(source.at).node, source.at)

@@ -16,6 +16,7 @@ class Catalog:
     """Indexes the assets of the DAGs that are applied together."""
 
     def __init__(self, dags: Sequence[Dag]) -> None:
+        """Collects the DAGs' tasks that have outlets, and the URI of each named asset."""
         self._tasks = [(dag.id, task) for dag in dags for task in dag.tasks if task.outlets]
         named = [asset for dag in dags for task in dag.tasks for asset in (*task.inlets, *task.outlets)]
         named += [asset for dag in dags for asset in dag.triggers()]

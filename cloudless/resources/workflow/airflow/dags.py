@@ -45,6 +45,7 @@ def compile_dags(
 
 
 def _import_problem(failure: ImportFailure) -> FileProblem:
+    """Converts a DAG file's import failure to a problem, with a remedy for a missing module or variable."""
     module, remedy = failure.missing_module, ""
     if re.fullmatch(r"airflow\.providers(\.\w+){1,2}", module):
         remedy = "add the provider's package, apache-airflow-providers-NAME, to requirements.txt"

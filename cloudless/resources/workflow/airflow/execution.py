@@ -89,6 +89,7 @@ class Execution:
     """Builds the steps of one DAG. `code` is the text of its file and of the modules and templates beside it."""
 
     def __init__(self, dag: Dag, catalog: Catalog, findings: Findings, *, image: str, code: str) -> None:
+        """Scans the DAG's code for the features that its jobs need, and adds warnings and refusals."""
         self._dag, self._catalog, self._image = dag, catalog, image
         self._pulls = "xcom_pull" in code or "XCom." in code
         self._reads_events = "triggering_asset_events" in code

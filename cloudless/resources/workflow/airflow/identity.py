@@ -21,6 +21,7 @@ CAUSES: Final = {  # by Airflow's type of run
 
 
 def task_id(node: Node) -> str:
+    """Returns the Airflow task id that the node states, or else the node's own id."""
     return stated(node, "task") or node.id
 
 

@@ -36,6 +36,7 @@ def split(step: dict[str, Any], question: Question) -> list[dict[str, Any]]:
 
 
 def _answer_schema(question: Question) -> dict[str, object]:
+    """Returns the JSON Schema of the form: the choice among the options, and the question's parameters."""
     choice: dict[str, Any] = {"type": "string", "enum": list(question.options)}
     if question.multiple:
         choice = {"type": "array", "items": choice, "minItems": 1}

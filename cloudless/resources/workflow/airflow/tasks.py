@@ -40,6 +40,7 @@ class TaskCompiler:
     """Compiles one DAG's tasks. `code` is the text of its file and of the modules and templates beside it."""
 
     def __init__(self, dag: Dag, catalog: Catalog, findings: Findings, *, image: str, code: str) -> None:
+        """Prepares the DAG's execution and teardown order, and warns if `fail_fast` has no effect."""
         self._dag, self._catalog, self._findings = dag, catalog, findings
         self.execution = Execution(dag, catalog, findings, image=image, code=code)
         self._tasks = {task.id: task for task in dag.tasks}
@@ -93,6 +94,7 @@ class TaskCompiler:
         return [name for name in setups if task.id in self._before_teardowns[name] or not self._before_teardowns[name]]
 
     def step(self, task: Task) -> dict[str, Any]:
+        """Checks the task, and returns its workflow step as manifest data without empty fields."""
         self._check(task)
         step: dict[str, Any] = {
             "name": step_name(task.id),
@@ -139,6 +141,7 @@ class TaskCompiler:
         return sorted({*task.upstream, *lists})
 
     def _ancestors(self, task: Task) -> set[str]:
+        """Returns the ids of all direct and indirect upstream tasks."""
         found, todo = set[str](), list(task.upstream)
         while todo:
             if (name := todo.pop()) not in found:

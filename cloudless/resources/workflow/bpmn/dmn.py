@@ -35,6 +35,7 @@ class DecisionFile:
     """
 
     def __init__(self, xml: str, budget: Budget) -> None:
+        """Parses the DMN file and indexes its decisions without compiling them, or raises Unreadable."""
         self.definitions = root = document.parse(xml, dmn=True)
         self._budget = budget
         self._elements: dict[str, Element] = {}
@@ -73,6 +74,7 @@ class DecisionFile:
         return Value(Language.DMN, msgspec.json.encode(model).decode())
 
     def _decision(self, element: Element) -> Decision:
+        """Compiles one decision or function element, with the ids that it requires, or raises Unreadable."""
         holder = element.child("dmn:encapsulatedLogic") or element
         logic: Table | str
         if (table := holder.child("dmn:decisionTable")) is not None:

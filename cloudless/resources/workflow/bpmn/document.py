@@ -104,6 +104,7 @@ class Element:
         return next((extension for extension in self.extensions() if extension.tag == tag), None)
 
     def walk(self) -> Iterator[Element]:
+        """Yields this element and all of its descendants in document order."""
         todo = [self]
         while todo:
             yield (element := todo.pop())
@@ -171,6 +172,7 @@ class _Builder(ContentHandler):
         return (self._prefixes.get(prefix) or [_OTHER])[-1] + local
 
     def startElement(self, name: str, attrs: Any) -> None:  # noqa: N802
+        """Adds an element with resolved namespace prefixes to the tree, and refuses too deep a nesting."""
         line = self._parser.getLineNumber()
         if len(self._open) >= DEPTH_MAX:
             raise Unreadable(line, f"elements are nested more than {DEPTH_MAX} levels deep", "use call activities")
@@ -186,6 +188,7 @@ class _Builder(ContentHandler):
         self._open.append((element, [], list(declared)))
 
     def endElement(self, name: str) -> None:  # noqa: N802
+        """Closes the current element, sets its stripped text, and drops the prefixes that it declared."""
         element, text, declared = self._open.pop()
         element.text = "".join(text).strip()
         for prefix in declared:

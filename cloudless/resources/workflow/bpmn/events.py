@@ -178,6 +178,7 @@ def _check_start_timer(source: Source, event: Element, timer: Timer, expression:
 
 
 def _timer(source: Source, event: Element, definition: Element) -> Wait:
+    """Compiles a timer definition to a wait, and records a refusal unless it has exactly one valid time."""
     times = [child for child in definition.children if child.tag in _TIMERS and child.text]
     if len(times) != 1:
         source.refuse(

@@ -54,6 +54,7 @@ class Source:
     """
 
     def __init__(self, definitions: Element, forms: Mapping[str, str], decisions: Mapping[str, str]) -> None:
+        """Indexes the file's root elements and associations, and detects whether it is for Camunda 7."""
         self.refusals: list[Remark] = []
         self.warnings: list[Remark] = []
         self.forms, self.decisions = forms, decisions

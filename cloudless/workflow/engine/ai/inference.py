@@ -62,6 +62,7 @@ class Conversation:
     """Holds a conversation. `task` is an `ai` task's input. Send `messages` and call `add_answer` until it is True."""
 
     def __init__(self, task: Mapping[str, Any]) -> None:
+        """Builds the system and user messages from the task, adding a demand for JSON if it has a schema."""
         self.schema = task.get("schema")
         self.prompt = as_text(task.get("prompt"))
         self.output: str | None = None  # canonical JSON, once an answer was accepted

@@ -112,6 +112,7 @@ class _Example:
 
 
 def _type_of(schema: Mapping[str, object]) -> str:
+    """Returns the schema's first type other than null, or else infers "object" or "string"."""
     kind = schema.get("type") or ("object" if "properties" in schema or "required" in schema else "string")
     return str(next((name for name in kind if name != "null"), "null") if isinstance(kind, list) else kind)
 

@@ -35,10 +35,12 @@ def is_teardown(graph: Graph, node: Node) -> bool:
 
 
 def setups_of(node: Node) -> list[str]:
+    """Returns the ids of the setup tasks that the node's variable lists."""
     return stated(node, SETUPS).split()
 
 
 def teardowns_of(graph: Graph, setups: Collection[str]) -> set[str]:
+    """Returns the ids of the top-level teardown tasks that belong to any of these setups."""
     teardowns = (node for node in graph.members.get(ROOT, ()) if stated(node, ROLE) == TEARDOWN)
     return {node.id for node in teardowns if any(setup in setups for setup in setups_of(node))}
 

@@ -375,6 +375,7 @@ class Graph:
     """Holds a definition with its indexes. Compilers guarantee that it is well formed."""
 
     def __init__(self, definition: Definition) -> None:
+        """Indexes the definition's nodes by id, scope, dependency, boundary and incoming edge."""
         self.definition = definition
         self.nodes: Final[Mapping[str, Node]] = {node.id: node for node in definition.nodes}
         self.root: Final = self.nodes[ROOT]
@@ -459,10 +460,12 @@ def catch_key(source: Node) -> str:
 
 
 def encode(definition: Definition) -> bytes:
+    """Returns a format byte followed by the definition as compressed, deterministic JSON."""
     return bytes([FORMAT]) + zlib.compress(msgspec.json.encode(definition, order="deterministic"))
 
 
 def decode(data: bytes) -> Graph:
+    """Returns the graph of an encoded definition, and raises ValueError for an unknown format."""
     if data[:1] != bytes([FORMAT]):
         raise ValueError("the workflow graph has a format that this version does not know")
     return Graph(msgspec.json.decode(zlib.decompress(data[1:]), type=Definition))

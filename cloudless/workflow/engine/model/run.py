@@ -268,6 +268,7 @@ class Run:
 
 
 def step_key(origin: Origin, token: Token) -> str:
+    """Returns `RUN_UID/NODE/VISIT`, which is the same for all attempts of one visit to a step."""
     return f"{origin.uid}/{token.node}/{token.visit}"
 
 
@@ -280,6 +281,7 @@ def ancestry(tokens: Mapping[int, Token], token_id: int) -> Iterator[int]:
 
 
 def visible_variables(run: Run, token_id: int = ROOT_TOKEN) -> dict[str, object]:
+    """Returns the decoded variables in the token's scopes by name; inner ones shadow outer ones."""
     found: dict[str, str] = {}
     for scope in ancestry(run.tokens, token_id):
         for name, text in run.values.get(scope, {}).items():

@@ -61,6 +61,7 @@ def parse_cost(feel_text: str) -> int:
 
 
 def _check_cel(text: str, budget: Budget) -> References:
+    """Compiles a CEL expression at the budget's expense, and returns the names that it refers to."""
     cost = _PARSE_COST + _CEL_CHAR_COST * min(len(text), syntax.CHARS_MAX)
 
     def parse() -> tuple[References, int]:

@@ -51,6 +51,7 @@ def expanded(text: str, run_uid: str, records: ItemRecords) -> str:
 
 
 def too_large() -> InvalidArgument:
+    """Returns the InputTooLarge error, for an input with too many bytes or large lists."""
     return InvalidArgument(
         f"the input has more than {limits.LARGE_BYTES_MAX // 2**20} MiB or {_LISTS_MAX} large lists; pass files",
         reason="InputTooLarge",

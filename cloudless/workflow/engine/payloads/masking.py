@@ -60,6 +60,7 @@ class Mask:
         return self._redact(self._without_copies(text))
 
     def _redact(self, text: str) -> str:
+        """Returns the text with the matches of the `redact` patterns hidden, and charges the work."""
         allowance.spend(len(self._redacted) * len(text) // 4)
         return redaction.redact(text, self._redacted)
 

@@ -56,6 +56,7 @@ class Mapper(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=
     max_keys: Annotated[int, msgspec.Meta(ge=1, le=KEYS_MAX)] = KEYS_MAX
 
     def __post_init__(self) -> None:
+        """Validates the time zone, the combination of fields and the nesting, and raises if invalid."""
         cron.zone_of(self.time_zone)
         if sum(map(bool, (self.key, self.chain, self.parts, self.start_of))) > 1:
             raise ValueError("key, chain, parts and startOf are mutually exclusive")
@@ -100,6 +101,7 @@ def apply(mapper: Mapper, key: str) -> tuple[list[str], frozenset[str]]:
 
 
 def _mapped(mapper: Mapper, key: str) -> list[str]:
+    """Returns the keys to which the mapper maps a key; raises ValueError if it is not allowed."""
     if mapper.allowed is not None and key not in mapper.allowed:
         raise ValueError(f"{key!r} is not an allowed key")
     keys = [
@@ -147,6 +149,7 @@ def _local(mapper: Mapper, time: datetime) -> datetime:
 
 
 def _period_start(mapper: Mapper, key: str) -> datetime:
+    """Parses the key as a time, and returns the start of its period in the mapper's time zone."""
     written = datetime.strptime(key, mapper.input_format)  # noqa: DTZ007
     time = _local(mapper, written).replace(minute=0, second=0, microsecond=0)
     if months := _MONTHS.get(mapper.start_of):
@@ -170,6 +173,7 @@ def _members(mapper: Mapper, key: str, period: str) -> Iterator[datetime]:
 
 
 def _shifted(time: datetime, unit: str, count: int) -> datetime:
+    """Returns the time moved by `count` units, using calendar months for months and longer units."""
     if unit not in _MONTHS:
         return time + timedelta(**{f"{unit}s": count})
     years, month = divmod(time.month - 1 + count * _MONTHS[unit], 12)

@@ -68,6 +68,7 @@ def _invalid(timer: Timer) -> ExpressionError:
 
 
 def _duration(text: str) -> Duration | None:
+    """Parses an ISO 8601 duration or an age such as `2h`, and returns None if it is neither."""
     try:
         return iso8601.duration(text.upper()) or Duration(0, quantity.parse_age(text) * 1000, False)
     except quantity.QuantityError:
@@ -75,6 +76,7 @@ def _duration(text: str) -> Duration | None:
 
 
 def _instant(text: str, timer: Timer) -> datetime:
+    """Parses an ISO 8601 instant, and raises the timer's error if it is invalid or has no zone."""
     found = iso8601.instant(text)
     if found is None or found.tzinfo is None:
         raise _invalid(timer)

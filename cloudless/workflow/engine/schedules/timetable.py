@@ -34,6 +34,7 @@ def as_cron(schedule: Schedule) -> spec.Schedule:
 
 
 def in_words(schedule: Schedule, at_ms: int) -> str:
+    """Returns the schedule, converted to a cron expression, as a phrase for users."""
     return cron.in_words(as_cron(schedule), at_ms)
 
 

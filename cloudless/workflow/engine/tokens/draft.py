@@ -57,6 +57,7 @@ class Advanced:
 
 class RunDraft:
     def __init__(self, graph: Graph, run: Run, now_ms: int, actor: str, room_bytes: int) -> None:
+        """Copies the run's tokens, values and outbox, queues the ready tokens, and charges the work."""
         allowance.spend(_DRAFT_UNITS + len(run.tokens) // 2)
         self.graph, self.now_ms, self.actor = graph, now_ms, actor
         self.header = run.header
@@ -107,6 +108,7 @@ class RunDraft:
         return self.add(Token(self._last_id, node, parent, since_ms=self.now_ms, **fields))
 
     def add(self, token: Token) -> Token:
+        """Adds the token to the run, queues it if it is ready, and returns it."""
         self._children.setdefault(token.parent, {})[token.id] = None
         self.tokens[token.id] = token
         self._touch(token)
@@ -115,6 +117,7 @@ class RunDraft:
         return token
 
     def update(self, token: Token, **fields: Any) -> Token:
+        """Changes the token's current fields and returns it, queuing it if it has become ready."""
         before = self.tokens[token.id]
         if before.incident and fields.get("status", Status.INCIDENT) is not Status.INCIDENT:
             fields["incident"] = 0
@@ -134,6 +137,7 @@ class RunDraft:
         self._changed_tokens[token.id] = size
 
     def remove(self, token: Token) -> None:
+        """Deletes the token and, unless it is the root, its values, but not its children."""
         allowance.spend(_CHANGE_UNITS)
         del self.tokens[token.id], self._children[token.parent][token.id]
         self.written_bytes += _KEY_BYTES - self._changed_tokens.get(token.id, 0)
@@ -271,5 +275,6 @@ Draft = RunDraft  # its released name
 
 
 def _written_bytes(name: str, text: str) -> int:
+    """Returns the bytes that writing the named value adds to the log entry, and charges one unit."""
     allowance.spend(1)
     return _KEY_BYTES + json_values.size(name) + json_values.size(text)

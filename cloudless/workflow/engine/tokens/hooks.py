@@ -18,6 +18,7 @@ _MESSAGE_CHARS_MAX: Final = 300  # in the header, which every change of the run 
 
 
 def error_json(failure: Failure | None) -> str | None:
+    """Returns the failure's code, message and step as JSON text, or None without a failure."""
     if failure is None:
         return None
     return json_values.encode({"code": failure.code, "message": failure.message, "step": failure.node})

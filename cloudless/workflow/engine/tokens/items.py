@@ -66,6 +66,7 @@ def are_independent(draft: RunDraft, body: Token) -> bool:
 
 
 def tally_of(draft: RunDraft, body: Token) -> Tally:
+    """Returns the fan-out's stored tally, or an empty one if there is none."""
     return msgspec.json.decode(draft.values(body.id).get(TALLY, "{}"), type=Tally)
 
 
@@ -78,6 +79,7 @@ def _outputs(draft: RunDraft, body: Token) -> dict[str, str]:
 
 
 def drop_outputs(draft: RunDraft, body: Token) -> None:
+    """Deletes the remembered outputs of the fan-out's items."""
     for name in _outputs(draft, body):
         draft.put(body.id, name, None)
 

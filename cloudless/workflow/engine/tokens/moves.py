@@ -75,6 +75,7 @@ _OFFERED_AS: Final = {
 
 
 def move(draft: RunDraft, token_id: int) -> None:
+    """Runs the token's stages while it is ready, and queues it again if the draft's budget is spent."""
     while (token := draft.tokens.get(token_id)) is not None and token.status is Status.READY:
         draft.cost += _STAGE_COST
         try:
@@ -178,6 +179,7 @@ def _attempt(draft: RunDraft, token: Token) -> None:
 
 
 def start_attempt(draft: RunDraft, token: Token) -> None:
+    """Starts the node's action: offers work, arms a wait, opens a scope, throws, or sets its result."""
     node = draft.node(token)
     if token.attempt and token.role is not Role.HOOK:
         require_budget(draft)
@@ -309,6 +311,7 @@ def _open(draft: RunDraft, token: Token, node: Node) -> Token:
 
 
 def forget_steps(draft: RunDraft, scope: int, nodes: Sequence[Node]) -> None:
+    """Deletes the stored states, outputs, errors and references of these steps from the scope."""
     for node in nodes:
         for prefix in (STEP_STATE, STEP_OUTPUT, STEP_ERROR, REFERENCE, ABANDONED):
             draft.put(scope, prefix + node.id, None)

@@ -90,6 +90,7 @@ def discard(
 
 
 def keeps_result(draft: RunDraft, token: Token) -> bool:
+    """Returns whether the token is a step or a body whose parent's node keeps its steps' results."""
     return token.role in (Role.STEP, Role.BODY) and draft.node(draft.tokens[token.parent]).keeps_steps
 
 
@@ -192,6 +193,7 @@ def backoff_ms(retry: Retry, failures: int) -> int:
 
 
 def may_retry(token: Token, failure: Failure) -> bool:
+    """Returns whether the token has retries left and the failure is not a business error."""
     return token.retries > 0 and not failure.business
 
 
@@ -274,6 +276,7 @@ def propagate(draft: RunDraft, token: Token, failure: Failure, payload: str = js
 
 
 def raise_incident(draft: RunDraft, token: Token, failure: Failure) -> None:
+    """Records an incident in the history and parks the token with it, clearing its timers."""
     failure = _located(failure, token)
     sequence = draft.record(Type.INCIDENT_RAISED, token, error=error_json(failure))
     draft.update(token, status=Status.INCIDENT, failure=failure, incident=sequence, due_ms=0, deadline_ms=0)
@@ -285,6 +288,7 @@ def _located(failure: Failure, token: Token) -> Failure:
 
 
 def _catch_of(draft: RunDraft, token: Token, failure: Failure) -> Catch | None:
+    """Returns the catch for the failure's code, else a catch-all; None for items and caught steps."""
     if token.role is Role.ITEM or token.stage is Stage.LEAVE:  # the body catches; a caught step cannot catch again
         return None
     catches = [catch for catch in draft.node(token).catches if failure.business or not catch.business_only]

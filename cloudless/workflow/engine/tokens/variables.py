@@ -55,6 +55,7 @@ class Scope:
         self._draft.cost += cost
 
     def _decode(self, text: str | None) -> object:
+        """Decodes stored JSON text and charges for its size, or returns None for None."""
         if text is None:
             return None
         self.charge(len(text) // _BYTES_PER_COST)
@@ -62,6 +63,7 @@ class Scope:
         return large.decode(text) if self._draft.graph.root.keeps_steps else json_values.decode(text)
 
     def variable(self, name: str) -> object:
+        """Returns the extra or the innermost variable of that name, and raises KeyError if it is not set."""
         if name in self.extra:
             return self.extra[name]
         for owner in self._chain:
@@ -70,6 +72,7 @@ class Scope:
         raise KeyError(name)
 
     def variable_names(self) -> list[str]:
+        """Returns the sorted names of the variables in all enclosing scopes, with the extra ones."""
         names = (name for owner in self._chain for name in self._draft.values(owner) if name.startswith(VARIABLE))
         return sorted({name.removeprefix(VARIABLE) for name in names} | set(self.extra))
 
@@ -134,6 +137,7 @@ class Scope:
         raise KeyError(name)
 
     def _evaluate(self, evaluate: Callable[[Value, Scope], T], value: Value, what: str) -> T:
+        """Charges for and evaluates a value; raises Blocked if it fails or the step's cost is too high."""
         self.charge(_EVALUATION_COST)
         if self._draft.cost > limits.COST_MAX:
             message = f"{what}: the step's expressions need more than {limits.COST_MAX:,} operations together"
@@ -229,6 +233,7 @@ def run_facts(origin: Origin) -> dict[str, object]:
 
 
 def _ending_facts(ending: Ending | None) -> dict[str, object]:
+    """Returns the `phase` and `error` facts of a run's ending, or an empty dict without one."""
     if ending is None:
         return {}
     failure = ending.failure
@@ -237,10 +242,12 @@ def _ending_facts(ending: Ending | None) -> dict[str, object]:
 
 
 def timestamp(time_ms: int) -> str:
+    """Formats epoch milliseconds as an ISO 8601 UTC time in whole seconds, ending in `Z`."""
     return (EPOCH + timedelta(milliseconds=time_ms)).isoformat(timespec="seconds").replace("+00:00", "Z")
 
 
 def as_name(value: object, what: str) -> str:
+    """Returns a string or whole number as text; raises Blocked for others, or if long or unprintable."""
     if isinstance(value, float) and value.is_integer():
         value = int(value)
     if isinstance(value, bool) or not isinstance(value, str | int):

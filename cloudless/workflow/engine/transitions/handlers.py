@@ -73,6 +73,7 @@ def release(draft: RunDraft, event: events.Release) -> None:
 
 
 def token_of(draft: RunDraft, token_id: int) -> Token:
+    """Returns the token with this id, and raises NotFound if it has ended or never existed."""
     if token_id not in draft.tokens:
         raise NotFound(f"task {token_id} of run {draft.origin.id} has ended, or never existed", reason="TaskNotFound")
     return draft.tokens[token_id]
@@ -248,6 +249,7 @@ def note(draft: RunDraft, event: events.Note) -> None:
 
 
 def set_retries(draft: RunDraft, event: events.SetRetries) -> None:
+    """Sets a task's remaining retries without resuming it, and refuses a step that is no task."""
     token = token_of(draft, event.token)
     if draft.node(token).work is None or token.role is Role.BODY:
         raise FailedPrecondition(f"step {token.node} is not a task", reason="NotATask")
@@ -287,6 +289,7 @@ def deliver(draft: RunDraft, event: events.Deliver) -> None:
 
 
 def is_due(time_ms: int, now_ms: int) -> bool:
+    """Returns whether the time is set, meaning above 0, and has been reached."""
     return 0 < time_ms <= now_ms
 
 
@@ -324,6 +327,7 @@ def _due(draft: RunDraft, token: Token) -> None:
 
 
 def _time_out(draft: RunDraft, token: Token) -> None:
+    """Fails the token's attempt with its timeout, and records that if it is a task."""
     node = draft.node(token)
     failure = timeouts.failure_of(node, token)
     if node.work is not None:

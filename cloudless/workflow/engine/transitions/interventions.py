@@ -38,6 +38,7 @@ _PARTS = (Role.WATCH, Role.ITEM)  # of their parent's step
 
 
 def cancel(draft: RunDraft, event: events.Cancel) -> None:
+    """Ends or marks the run with the event's phase; ignored if it has that phase or is ending."""
     tears_down = MARKED in draft.values(ROOT_TOKEN)
     if draft.header.phase is event.phase or ((draft.header.ending or tears_down) and not event.stops_exit):
         return
@@ -65,6 +66,7 @@ def require_no_exit(draft: RunDraft) -> None:
 
 
 def _require_started(draft: RunDraft) -> None:
+    """Raises FailedPrecondition if the run is exiting, or has a root token that is not open."""
     require_no_exit(draft)
     root = draft.tokens.get(ROOT_TOKEN)
     if root is not None and root.status is not Status.OPEN:
@@ -102,6 +104,7 @@ def resolve(draft: RunDraft, event: events.Resolve) -> None:
 
 
 def set_variables(draft: RunDraft, event: events.SetVariables) -> None:
+    """Assigns a JSON object's fields as variables in a token's scope, and records their names."""
     if not event.variables.startswith("{"):
         raise InvalidArgument("the variables must be a JSON object", reason="InvalidVariables")
     if event.token != ROOT_TOKEN and token_of(draft, event.token).role is Role.HOOK:
@@ -116,6 +119,7 @@ def set_variables(draft: RunDraft, event: events.SetVariables) -> None:
 
 
 def _node(draft: RunDraft, node_id: str) -> Node:
+    """Returns the step with this id; raises NotFound if it is missing, hidden, the root or an exit."""
     node = draft.graph.nodes.get(node_id)
     if node is None or node.hidden or node.id == ROOT or draft.graph.is_exit(node):
         raise NotFound(f"the run's workflow has no step {node_id[:60]!r}", reason="StepNotFound")

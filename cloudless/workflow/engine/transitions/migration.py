@@ -40,6 +40,7 @@ _END_IT: Final = "wait until it has ended, or cancel the run and rerun it with -
 
 
 def migrate(draft: RunDraft, event: events.Migrate) -> None:
+    """Checks the run and moves it to the new version, with any rerun; raises if it does not fit."""
     source, before = event.source, list(draft.tokens.values())
     _check_run(draft, event)
     for token in before:
@@ -76,6 +77,7 @@ def _shape(node: Node) -> tuple[object, ...]:
 
 
 def _check_run(draft: RunDraft, event: events.Migrate) -> None:
+    """Raises if the run has ended without a rerun, is exiting, or its order or start step differs."""
     if draft.header.phase.finished and event.rerun is None:
         raise FailedPrecondition(f"run {draft.origin.id} has ended: {draft.header.phase}", reason="RunFinished")
     interventions.require_no_exit(draft)
@@ -87,6 +89,7 @@ def _check_run(draft: RunDraft, event: events.Migrate) -> None:
 
 
 def _check_token(draft: RunDraft, source: Graph, token: Token) -> None:
+    """Raises if the token's step is gone, or has another type, notification or branches to join."""
     old, node = source.nodes[token.node], draft.graph.nodes.get(token.node)
     if token.role is Role.HOOK and node != old:  # its old input must not meet new secrets
         raise _misfit("it is sending a notification that has changed", "try again in a few minutes")

@@ -24,6 +24,7 @@ class Budget:
         self._checked: dict[Hashable, tuple[Any, str]] = {}  # the result, or the problem
 
     def spend(self, cost: int) -> None:
+        """Adds the cost, and raises OverBudget once the total exceeds the limit."""
         self._cost += cost
         if self._cost > COST_MAX:
             raise OverBudget

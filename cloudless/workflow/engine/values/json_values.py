@@ -71,6 +71,7 @@ def checked(value: Any, what: str) -> str:
 
 
 def _depth(value: object) -> int:
+    """Returns how deeply the value's containers are nested, 0 for a scalar, and charges the work."""
     depth, level = 0, [value]
     while level := [item for item in level if isinstance(item, dict | list | tuple)]:
         allowance.spend(len(level) // 4)

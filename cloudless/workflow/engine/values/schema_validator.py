@@ -83,6 +83,7 @@ def _identity(value: object, meter: Meter) -> str:
 
 
 def _unique_items(_validator: object, unique: bool, instance: object, _schema: object) -> _Errors:
+    """Yields an error if items must be unique and two are equal, comparing them by hashing."""
     if not unique or not isinstance(instance, list):
         return
     if len({_identity(item, _WORK.get().meter) for item in instance}) < len(instance):
@@ -175,6 +176,7 @@ def _descend(self: object, instance: object, schema: object, **where: object) ->
 
 
 def _is_valid(self: object, instance: object) -> object:
+    """Charges one unit of work, and returns the library's verdict on the instance."""
     _WORK.get().meter.spend(1)
     return _library_is_valid(self, instance)
 
@@ -183,6 +185,7 @@ _Validator.evolve, _Validator.descend, _Validator.is_valid = _evolve, _descend, 
 
 
 def validator(schema: Any) -> Any:
+    """Returns a validator for the schema that counts its work and fetches no references."""
     return _Validator(_NOTHING if schema is False else schema, registry=_REGISTRY)
 
 

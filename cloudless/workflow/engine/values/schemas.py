@@ -90,6 +90,7 @@ def _rule(error: Any) -> str:
 
 
 def _shown(rule: object) -> str:
+    """Returns the rule as JSON text, cut off with "..." if it is long."""
     text = json_values.encode(rule)
     return text if len(text) <= _SHOWN_CHARS_MAX else text[:_SHOWN_CHARS_MAX] + "..."
 
@@ -168,6 +169,7 @@ def _check_keywords(text: str) -> int:
 
 
 def _check_patterns(path: _Path, part: dict[str, Any], meter: Meter) -> None:
+    """Raises ExpressionError, naming the place, if a pattern of this one subschema is not usable."""
     for pattern in (part.get("pattern", ""), *part.get("patternProperties", ())):
         try:
             if pattern:

@@ -68,6 +68,7 @@ class _Resolver:
         return tree
 
     def _name(self, name: str, local: frozenset[str]) -> Tree:
+        """Returns the tree for a local, fact, table or type name, noting facts; raises for any other."""
         if name in local:
             return Tree("local", name)
         if name in FACTS:
@@ -83,6 +84,7 @@ class _Resolver:
         )
 
     def _check_call(self, name: str, parts: tuple[Tree, ...]) -> None:
+        """Raises for an unknown function, a wrong number of arguments, or an invalid constant pattern."""
         if name.startswith("@") or name in _OPERATORS:
             return
         shown = name.lstrip(".")[:60]

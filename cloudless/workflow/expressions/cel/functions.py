@@ -169,12 +169,14 @@ def _program(name: str, wrappers: tuple[str, ...]) -> Any:
 
 
 def _size(_meter: Meter, value: Any) -> object:
+    """Returns the length of a string, bytes, list, map or large value, or else NotImplemented."""
     if type(value) is LargeValue and value.length:
         return value.length
     return len(value) if type(value) in (str, bytes, list, dict) else NotImplemented
 
 
 def _in(meter: Meter, value: object, container: object) -> bool:
+    """Returns whether the value is a map's key or a list's item; any other container raises."""
     if type(container) is dict:
         return key_of(value, meter) in container
     if type(container) is list:
@@ -189,6 +191,7 @@ def _matches(meter: Meter, text: object, pattern: object) -> bool:
 
 
 def json_text(meter: Meter, value: object) -> str:
+    """Returns the value as compact JSON with sorted keys, and charges for its size."""
     text = json.dumps(meter.json(value, to_json), ensure_ascii=False, sort_keys=True, separators=(",", ":"))
     meter.text(len(text))
     return text
@@ -207,6 +210,7 @@ def _from_json(meter: Meter, text: object) -> object:
 
 
 def _url_encode(meter: Meter, value: object) -> str:
+    """Percent-encodes the value's text, slashes included, and refuses "." and ".."."""
     text = as_text(meter, value)
     meter.spend(len(text.encode()) // 8)
     if text in (".", ".."):  # a client resolves them, also if they are encoded
@@ -228,6 +232,7 @@ def _base64_encode(meter: Meter, value: Any) -> str:
 
 
 def _base64_decode(meter: Meter, text: object) -> bytes:
+    """Decodes Base64 with or without padding to bytes; invalid text raises ExpressionError."""
     if type(text) is not str:
         raise mismatch("base64.decode", (text,))
     meter.text(len(text))
@@ -245,6 +250,7 @@ def _value(_meter: Meter, maybe: object) -> object:
 
 
 def _has_value(_meter: Meter, maybe: object) -> bool:
+    """Returns whether an optional has a value, and raises for anything that is not an optional."""
     if type(maybe) is not Maybe:
         raise mismatch("hasValue", (maybe,))
     return maybe.present

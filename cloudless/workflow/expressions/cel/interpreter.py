@@ -51,6 +51,7 @@ class Interpreter:
             return ExpressionError(*error.args)
 
     def _local(self, tree: Tree) -> object:
+        """Returns a local variable's value, or raises the error that is stored in its place."""
         value = self._locals[tree.value]
         if type(value) is ExpressionError:
             raise ExpressionError(*value.args)
@@ -71,6 +72,7 @@ class Interpreter:
         return self._read[table, name]
 
     def _fact(self, tree: Tree) -> object:
+        """Returns the named fact from the context, and raises ExpressionError if it is unavailable."""
         if (value := self._lookup("", tree.value)) is _ABSENT:
             raise ExpressionError(f"{tree.value} is not available here")
         return value
@@ -147,6 +149,7 @@ class Interpreter:
         return self._value(tree.parts[1 if condition else 2])
 
     def _add(self, tree: Tree) -> Any:
+        """Evaluates `+`, extending a comprehension's accumulator list in place."""
         left, right = self._value(tree.parts[0]), self._value(tree.parts[1])
         if type(left) is list and tree.parts[0] == _ACCUMULATOR:
             left.extend(right)

@@ -70,6 +70,7 @@ def _message(data: bytes) -> _Message:
 
 
 def _tree(data: bytes, depth: int) -> Tree:
+    """Decodes a serialized CEL expression into a tree, refusing deep nesting and unsupported forms."""
     if depth > _DEPTH_MAX:
         raise ExpressionError("the expression is nested too deeply")
     number, body = max(_message(data).items())

@@ -44,6 +44,7 @@ NUMBERS: Final = (int, UInt, float)
 
 
 def type_name(value: object) -> str:
+    """Returns the CEL name of the value's type, and raises for a large value, whose type is unknown."""
     if type(value) is LargeValue:  # only a step that reads it knows its type
         raise value.unreadable()
     return "null" if value is None else TYPE_NAMES[type(value)]
@@ -61,6 +62,7 @@ def key_of(value: object, meter: Meter) -> Any:
 
 
 def sorted_keys(mapping: dict[object, object], meter: Meter) -> list[object]:
+    """Returns the map's keys in order: numbers, then booleans, then strings."""
     meter.spend(len(mapping))
     meter.text(sum(len(key) for key in mapping if type(key) is str))
     keys = [key.value if type(key) is BoolKey else key for key in mapping]
@@ -68,6 +70,7 @@ def sorted_keys(mapping: dict[object, object], meter: Meter) -> list[object]:
 
 
 def equal(left: Any, right: Any, meter: Meter, depth: int = 0) -> bool:
+    """Compares deeply by CEL's rules, with numbers equal across types; raises for large values."""
     kind = type(left)
     meter.spend(1)
     if kind is LargeValue or type(right) is LargeValue:

@@ -28,6 +28,7 @@ class Signature(NamedTuple):
     function: Callable[..., Any]
 
     def accepts(self, count: int, names: Sequence[str]) -> bool:
+        """Returns whether a call with these argument names, or else with this count, fits the signature."""
         if names:
             return set(self.names[: self.required]) <= set(names) <= set(self.names)
         return count >= 1 if self.spread else self.required <= count <= len(self.names)

@@ -134,6 +134,7 @@ class _Evaluator:
         return self._trees[text, tests]
 
     def _value(self, text: str, scopes: Scopes) -> object:
+        """Evaluates the FEEL text in the scopes, or returns None if it is empty."""
         self._meter.spend(1)
         return self._feel.value(self._tree(text, tests=False), scopes) if text else None
 
@@ -168,6 +169,7 @@ class _Evaluator:
                 yield number, rule
 
     def _input(self, column: Input, scopes: Scopes) -> Any:
+        """Evaluates an input column, converting a string to a date or time if the column is temporal."""
         value = self._value(column.expression, scopes)
         converted = temporal_of(value) if column.temporal and type(value) is str else None
         return value if converted is None else converted

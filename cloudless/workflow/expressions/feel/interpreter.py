@@ -38,6 +38,7 @@ class Interpreter:
         self._depth = 0
 
     def value(self, tree: Tree, scopes: Scopes) -> Any:
+        """Evaluates the tree in the scopes, charging the meter; raises LimitExceeded if nested too deeply."""
         self._meter.spend(1 + len(scopes) // 4)
         if self._depth >= _DEPTH_MAX:
             raise LimitExceeded("its functions call each other too deeply")
@@ -84,6 +85,7 @@ class Interpreter:
         return self._paths[path], members[used:]
 
     def _context_literal(self, tree: Tree, scopes: Scopes) -> object:
+        """Evaluates a context's entries in order, so that each can read the earlier ones."""
         entries: dict[str, Any] = {}
         for key, part in zip(tree.value, tree.parts, strict=True):
             entries[key] = self.value(part, (entries, *scopes))
@@ -98,10 +100,12 @@ class Interpreter:
         return operators.any_of(both) if decisive else operators.all_of(both)
 
     def _binary(self, tree: Tree, scopes: Scopes) -> object:
+        """Evaluates a comparison or an arithmetic operation on both operands."""
         operation = operators.compare if tree.kind == "compare" else operators.arithmetic
         return operation(tree.value, self.value(tree.parts[0], scopes), self.value(tree.parts[1], scopes), self._meter)
 
     def _in(self, tree: Tree, scopes: Scopes) -> object:
+        """Returns whether the value passes any of the `in` tests, in three-valued logic."""
         value, results = self.value(tree.parts[0], scopes), []
         for test in tree.parts[1:]:
             if test.kind == "test":
@@ -111,6 +115,7 @@ class Interpreter:
         return operators.any_of(results)
 
     def _unary_tests(self, tree: Tree, scopes: Scopes) -> object:
+        """Returns whether any of the unary tests passes, in three-valued logic, negated for `not(...)`."""
         passed = operators.any_of(self.value(part, scopes) for part in tree.parts)
         return operators.negated(passed) if tree.value else passed
 
@@ -127,6 +132,7 @@ class Interpreter:
         return Range(start, end, *tree.value)
 
     def _instance(self, tree: Tree, scopes: Scopes) -> object:
+        """Evaluates `instance of`, in which `Any` matches every value but null."""
         value = self.value(tree.parts[0], scopes)
         return value is not None if tree.value == "Any" else TYPE_NAMES[type(value)] == tree.value
 
@@ -197,10 +203,13 @@ class Interpreter:
         return operators.any_of(results) if tree.kind == "some" else operators.all_of(results)
 
     def _mentions_partial(self, tree: Tree) -> bool:
+        """Returns whether the name `partial` occurs anywhere in the tree."""
         self._meter.spend(1)
         return (tree.kind == "name" and tree.value == "partial") or any(map(self._mentions_partial, tree.parts))
 
     def _function(self, tree: Tree, scopes: Scopes) -> Function:
+        """Returns a closure for a function literal, which gives null for a wrong number of arguments."""
+
         def call(*arguments: Any) -> Any:
             self._meter.spend(2)
             if len(arguments) != len(tree.value):
@@ -210,6 +219,7 @@ class Interpreter:
         return Function(tree.value, call)
 
     def _call(self, tree: Tree, scopes: Scopes) -> object:
+        """Calls a built-in or user function; gives None for a non-function or an unknown parameter name."""
         callee, names = tree.parts[0], tree.value
         arguments = self._values(tree.parts[1:], scopes)
         name = callee.value if callee.kind == "name" else None

@@ -38,6 +38,7 @@ def _insert_before(_meter: Meter, items: list[object], position: Decimal, item: 
 
 @builtin("remove", "list:list, position:number")
 def _remove(_meter: Meter, items: list[object], position: Decimal) -> list[object]:
+    """Returns a copy of the list without the item at the FEEL position."""
     at = _index(items, position)
     return items[:at] + items[at + 1 :]
 
@@ -62,12 +63,14 @@ def _ask(function: Function, first: object, second: object) -> bool:
 
 @builtin("append", "list:any*")
 def _append(meter: Meter, arguments: list[object]) -> list[object]:
+    """Returns a new list of the first argument's items followed by the other arguments."""
     require(len(arguments) > 1)
     return _concatenate(meter, [arguments[0], arguments[1:]])
 
 
 @builtin("concatenate", "list:any*")
 def _concatenate(meter: Meter, lists: list[object]) -> list[object]:
+    """Joins the lists into a new one, taking a non-list as one item; null is an invalid argument."""
     result: list[Any] = []
     for part in lists:
         require(part is not None)
@@ -123,6 +126,7 @@ def _sort(_meter: Meter, items: list[object], precedes: Function) -> list[object
 
 @builtin("partition", "list:list, size:number")
 def _partition(meter: Meter, items: list[object], size: Decimal) -> list[object]:
+    """Splits the list into consecutive lists of `size` items, of which the last may be shorter."""
     step = whole(size)
     require(step > 0)
     meter.spend(len(items) // step)
@@ -137,6 +141,7 @@ def _get_value(_meter: Meter, context: dict[str, object], key: str) -> object:
 
 @builtin("get value", "context:context, keys:list")
 def _get_nested(meter: Meter, value: Any, keys: list[Any]) -> object:
+    """Returns the value at a path of keys, None if only the last is missing; other paths are invalid."""
     require(keys)
     for key in keys:
         require(type(value) is dict and type(key) is str)
@@ -179,6 +184,7 @@ builtin("context put", "context:context, key:string, value:any")(lambda _, old, 
 
 @builtin("context merge", "contexts:list...")
 def _merge(meter: Meter, contexts: list[Any]) -> dict[str, Any]:
+    """Returns a shallow merge of the contexts, in which later entries win."""
     result: dict[str, Any] = {}
     for context in contexts:
         require(type(context) is dict)

@@ -20,6 +20,7 @@ _ZERO: Final = Decimal(0)
 
 
 def _rounded(rounding: str, _meter: Meter, number: Decimal, scale: Decimal = _ZERO) -> Decimal:
+    """Rounds the number to `scale` decimal places in the given mode, without padding it with zeros."""
     places = whole(scale)
     require(-6111 <= places <= 6176)
     if int(number.as_tuple().exponent) >= -places:
@@ -101,6 +102,7 @@ def _median(meter: Meter, items: list[object]) -> Decimal:
 
 @builtin("stddev", "list:list...")
 def _stddev(meter: Meter, items: list[Any]) -> Decimal:
+    """Returns the sample standard deviation of the numbers."""
     mean = _mean(meter, items)
     distances = [DECIMAL.subtract(item, mean) for item in items]
     squares = _sum(meter, [DECIMAL.multiply(distance, distance) for distance in distances])
@@ -109,6 +111,7 @@ def _stddev(meter: Meter, items: list[Any]) -> Decimal:
 
 @builtin("mode", "list:list...")
 def _mode(meter: Meter, items: list[Any]) -> list[Decimal]:
+    """Returns all of the most frequent numbers in ascending order, or [] for an empty list."""
     # Counted as text, since an author could choose numbers whose hashes collide.
     counts = Counter(str(DECIMAL.normalize(item or _ZERO)) for item in items and _numbers(meter, items))
     most = max(counts.values(), default=0)

@@ -34,10 +34,12 @@ def any_of(values: Iterable[object]) -> bool | None:
 
 
 def negated(value: object) -> bool | None:
+    """Returns the logical negation of a boolean, or None for any other value."""
     return not value if type(value) is bool else None
 
 
 def all_of(values: Iterable[object]) -> bool | None:
+    """Returns False if any value is false, True if all are true, and otherwise None."""
     return negated(any_of(map(negated, values)))
 
 
@@ -66,6 +68,7 @@ def order(left: Any, right: Any, meter: Meter) -> int | None:
 
 
 def equal(left: Any, right: Any, meter: Meter, depth: int = 0) -> bool | None:
+    """Compares deeply by FEEL's rules: null equals only null, and other differing types give None."""
     kind = type(left)
     meter.spend(1)
     if left is None or right is None:
@@ -87,6 +90,7 @@ def equal(left: Any, right: Any, meter: Meter, depth: int = 0) -> bool | None:
 
 
 def compare(sign: str, left: object, right: object, meter: Meter) -> bool | None:
+    """Applies the comparison operator, and returns None if the values cannot be compared."""
     if sign in ORDERS:
         found = order(left, right, meter)
         return None if found is None else found in ORDERS[sign]
@@ -106,6 +110,7 @@ def passes(value: object, test: object, meter: Meter) -> bool | None:
 
 
 def arithmetic(sign: str, left: object, right: object, meter: Meter) -> object:
+    """Applies the operator to numbers, strings or temporal values; None if undefined or overflowing."""
     try:
         if type(left) is Decimal and type(right) is Decimal:
             meter.spend(POWER_COST if sign == "**" else 1)
@@ -170,6 +175,7 @@ def _scaled(sign: str, left: object, right: object) -> object:
 
 
 def negative(value: object) -> object:
+    """Returns the negation of a number or a duration, or None for any other value."""
     if type(value) is Decimal:
         return DECIMAL.minus(value)
     try:

@@ -85,6 +85,7 @@ class _Parser(Cursor):
         return Program(result, References(variables=frozenset(self._read - self._declared - functions.NAMES)))
 
     def _check_call(self, call: Tree) -> None:
+        """Raises ExpressionError unless the function is declared, or is built in and takes these arguments."""
         name, count = call.parts[0].value, len(call.parts) - 1
         if name in self._declared:
             return
@@ -98,6 +99,7 @@ class _Parser(Cursor):
             raise ExpressionError(f"the parameters of {name} are {forms or '()'}")
 
     def _expression(self, above: int = 0) -> Tree:
+        """Parses an expression, consuming only the operators whose precedence exceeds `above`."""
         with self.nested():
             left = tree("negative", None, self._expression(_NEGATION)) if self.accept("-") else self._postfix()
             while (level := _PRECEDENCE.get(self.peek().text, 0)) > above:
@@ -105,6 +107,7 @@ class _Parser(Cursor):
             return left
 
     def _operation(self, sign: str, left: Tree, level: int) -> Tree:
+        """Parses the rest of an operation whose sign has been consumed, and returns its tree."""
         if sign == "between":
             low = self._expression(level)
             self.expect("and")
@@ -122,6 +125,7 @@ class _Parser(Cursor):
         return tree(kind, sign, left, self._expression(level))
 
     def _unary_tests(self) -> Tree:
+        """Parses a comma-separated list of unary tests, which `not(...)` may enclose."""
         if (self.peek().text, self.peek(1).text) == ("not", "("):
             self.position += 2
             tests = self._separated(self._unary_test, ")")
@@ -134,12 +138,14 @@ class _Parser(Cursor):
         return tree("unary tests", False, *tests)
 
     def _unary_test(self) -> Tree:
+        """Parses one unary test into a comparison with the input, or a test of an expression."""
         start, test = self.position, self._test(0)
         if test.kind == "test":
             return tree("compare", test.value, tree("name", INPUT), *test.parts)
         return tree("unary test", any(token.text == INPUT for token in self.tokens[start : self.position]), test)
 
     def _tests(self) -> list[Tree]:
+        """Parses the right side of `in`: a parenthesized list of tests, or a single test."""
         if self.peek().text == "(" and self._opens_tests():
             self.take()
             return self._separated(lambda: self._test(0), ")")
@@ -156,6 +162,7 @@ class _Parser(Cursor):
         return True
 
     def _test(self, above: int) -> Tree:
+        """Parses a comparison operator with its operand, such as `< 5`, or else a plain expression."""
         sign = self.accept(*_COMPARISONS)
         return tree("test", sign, self._expression(_COMPARISON)) if sign else self._expression(above)
 
@@ -169,6 +176,7 @@ class _Parser(Cursor):
         return items
 
     def _postfix(self) -> Tree:
+        """Parses a primary expression with the member accesses, filters and calls that follow it."""
         left = self._primary()
         while True:
             if self.accept("."):
@@ -183,6 +191,7 @@ class _Parser(Cursor):
                 return left
 
     def _call(self, function: Tree) -> Tree:
+        """Parses a call's arguments after its `(`, and notes a call by name for later checking."""
         arguments = self._separated(self._argument, ")")
         names = tuple(name for name, _ in arguments if name)
         if names and len(set(names)) != len(arguments):
@@ -231,6 +240,7 @@ class _Parser(Cursor):
         return name
 
     def _primary(self) -> Tree:
+        """Parses a literal, a bracketed or keyword construct, or a name, which it notes as read."""
         token = self.peek()
         if token.kind == "number":
             try:
@@ -263,6 +273,7 @@ class _Parser(Cursor):
         return None
 
     def _string(self) -> str:
+        """Consumes a string literal, and returns its text with the escapes decoded."""
         if self.peek().kind != "string":
             raise self.unexpected("a string")
         text = _ESCAPE.sub(
@@ -294,6 +305,7 @@ class _Parser(Cursor):
         return tree("list", None, *items)
 
     def _context(self, _opening: str) -> Tree:
+        """Parses a context literal after its `{`, and refuses duplicate keys."""
         entries = self._separated(self._entry, "}")
         keys = tuple(key for key, _ in entries)
         if len(set(keys)) < len(keys):
@@ -301,6 +313,7 @@ class _Parser(Cursor):
         return tree("context", keys, *(value for _, value in entries))
 
     def _entry(self) -> tuple[str, Tree]:
+        """Parses one `key: value` entry of a context, and declares the key as a name."""
         key = self._string() if self.peek().kind == "string" else self._declaration()
         self._declared.add(key)
         self.expect(":")

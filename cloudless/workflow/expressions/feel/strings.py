@@ -28,6 +28,7 @@ builtin("from base64", "value:string")(lambda _, text: base64.b64decode(text, va
 
 
 def _find(meter: Meter, text: str, match: str) -> int:
+    """Returns the zero-based index of the first match, or -1, and charges for the search."""
     meter.spend(len(text) * min(len(match), 100) // 2000)
     return text.find(match)
 
@@ -47,6 +48,7 @@ def _after(meter: Meter, text: str, match: str) -> str:
 
 @builtin("substring", "string:string, start position:number, length:number?")
 def _substring(_meter: Meter, text: str, position: Decimal, length: Decimal | None = None) -> str:
+    """Returns the substring from a 1-based position, which counts from the end if it is negative."""
     start = whole(position)
     require(start and (length is None or length >= 0))
     return text[start - (start > 0) :][: None if length is None else whole(length)]
@@ -54,6 +56,7 @@ def _substring(_meter: Meter, text: str, position: Decimal, length: Decimal | No
 
 @builtin("string join", "list:list, delimiter:any?, prefix:string?, suffix:string?")
 def _join(meter: Meter, items: list[Any], delimiter: Any = None, prefix: str = "", suffix: str = "") -> str:
+    """Joins the strings with the delimiter, skipping nulls, and adds the prefix and the suffix."""
     texts = [item for item in items if item is not None]
     delimiter = "" if delimiter is None else delimiter
     require(all(type(text) is str for text in (*texts, delimiter)))
@@ -62,6 +65,7 @@ def _join(meter: Meter, items: list[Any], delimiter: Any = None, prefix: str = "
 
 
 def _regex(meter: Meter, pattern: str, flags: Any) -> Any:
+    """Compiles the pattern with the flags s, m and i for RE2; an invalid one raises ValueError."""
     require(flags is None or (type(flags) is str and set(flags) <= set("smi")))
     require("-[" not in pattern or not re.search(r"\[[^\[\]]*-\[", pattern))  # RE2 would misread [a-z-[b]]
     try:
@@ -93,6 +97,7 @@ def _extract(meter: Meter, text: str, pattern: str) -> list[str]:
 
 @builtin("split", "string:string, delimiter:string")
 def _split(meter: Meter, text: str, pattern: str) -> list[str]:
+    """Splits the text at the matches of a regular expression, ignoring empty matches at its ends."""
     parts, at = [], 0
     for found in _found(meter, _regex(meter, pattern, None), text):
         if found[0] or 0 < found.start() < len(text):
@@ -103,6 +108,7 @@ def _split(meter: Meter, text: str, pattern: str) -> list[str]:
 
 @builtin("replace", "input:string, pattern:string, replacement:string, flags:any?")
 def _replace(meter: Meter, text: str, pattern: str, replacement: str, flags: Any = None) -> str:
+    """Replaces all matches of a regular expression, expanding `$0` to `$9` in the replacement."""
     regex = _regex(meter, pattern, flags)
     meter.spend(len(replacement) // 4)
     pieces = re.split(r"(\$[0-9]|\\[$\\])", replacement)

@@ -54,12 +54,14 @@ def _time(_meter: Meter, hour: Decimal, minute: Decimal, second: Decimal, offset
 
 @builtin("date and time", "from:string")
 def _instant(_meter: Meter, text: str) -> datetime | None:
+    """Parses an ISO 8601 date and time, or a date as its midnight, and returns None if invalid."""
     day = iso8601.day(text)
     return iso8601.instant(text) if day is None else datetime.combine(day, time())
 
 
 @builtin("date and time", "date:day, timezone:string")
 def _in_zone(_meter: Meter, moment: datetime, name: str) -> datetime:
+    """Converts a datetime that has a zone to the named time zone or UTC offset."""
     require(type(moment) is datetime and moment.tzinfo is not None)
     offset = iso8601.time_of_day(f"00:00:00{name}")
     return moment.astimezone(offset.tzinfo if offset is not None and offset.tzinfo else cron.zone_of(name))
@@ -67,6 +69,7 @@ def _in_zone(_meter: Meter, moment: datetime, name: str) -> datetime:
 
 @builtin("years and months duration", "from:day, to:day")
 def _months_between(_meter: Meter, start: date, end: date) -> Months:
+    """Returns the signed number of whole months from the start to the end."""
     months = (end.year - start.year) * 12 + end.month - start.month
     return Months(months - (months > 0 and end.day < start.day) + (months < 0 and end.day > start.day))
 

@@ -27,6 +27,7 @@ class Months:
     count: int
 
     def __post_init__(self) -> None:
+        """Raises OverflowError if the number of months has more than 18 digits."""
         if abs(self.count) >= 10**18:
             raise OverflowError("the duration is too long")
 
@@ -53,6 +54,7 @@ TYPE_NAMES: Final[dict[type, str]] = {
 
 
 def from_json(value: Any, meter: Meter) -> object:
+    """Converts an already decoded JSON value to FEEL, turning its numbers into Decimals."""
     kind = type(value)
     if kind is list:
         meter.spend(1 + len(value))
@@ -105,6 +107,7 @@ def text_of(value: object, meter: Meter, depth: int = 0) -> str:
 
 
 def _temporal_text(value: Any) -> str:
+    """Returns a date, time, datetime or duration as ISO 8601 text, with `@ZONE` for a named zone."""
     if type(value) is Months:
         years, months = divmod(abs(value.count), 12)
         return f"{'-' if value.count < 0 else ''}P{_units((years, 'Y'), (months, 'M')) or '0M'}"
@@ -126,6 +129,7 @@ def _units(*amounts: tuple[object, str]) -> str:
 
 
 def duration_of(text: str) -> Months | timedelta | None:
+    """Parses an ISO 8601 duration as Months or a timedelta; None if invalid or if it mixes both."""
     found = iso8601.duration(text)
     if found is None or (found.calendar and found.microseconds):
         return None

@@ -79,6 +79,7 @@ class Expression:
 
 
 def scope_of(variables: Mapping[str, Any]) -> Any:
+    """Returns a CEL activation that binds these variables."""
     return _environment().Activation(variables)
 
 
@@ -134,6 +135,7 @@ class _Reader:
     """
 
     def __init__(self, text: str) -> None:
+        """Tokenizes the expression, and raises Unfit if it has too many characters or tokens."""
         if len(text) > LENGTH_MAX:
             raise Unfit(f"it has {len(text)} characters; the limit is {LENGTH_MAX}")
         self._tokens = list(_tokens(text))
@@ -239,6 +241,7 @@ class _Reader:
 
 
 def _tokens(text: str) -> Iterator[tuple[str, str]]:
+    """Yields the kind and text of each token except white space, and raises Unfit for invalid text."""
     at = 0
     while at < len(text):
         found = _TOKEN.match(text, at)

@@ -113,6 +113,7 @@ def _images(condition: ImageCondition) -> Check:
 
 
 def _registries(condition: RegistryCondition) -> Check:
+    """Returns a check that selects the images whose registry matches one of the condition's hosts."""
     hosts = Patterns(word.lower() for word in condition.hosts)
 
     def judge(item: Item) -> Sequence[Fault] | None:
@@ -138,6 +139,7 @@ def _signatures(condition: SignatureCondition) -> Check:
 
 
 def _capabilities(condition: CapabilityCondition, *, accepts: bool) -> Check:
+    """Returns a check that selects listed added capabilities, or requires containers to drop some."""
     add = Patterns(word.upper().removeprefix("CAP_") for word in condition.add)
     needed = tuple(word.upper().removeprefix("CAP_") for word in condition.require_drop)
 
@@ -164,6 +166,7 @@ def _capabilities(condition: CapabilityCondition, *, accepts: bool) -> Check:
 
 
 def _privileged(condition: PrivilegedCondition) -> Check:
+    """Returns a check that selects the privileged containers whose names match."""
     containers = Patterns(condition.containers)
 
     def judge(item: Item) -> Sequence[Fault] | None:
@@ -173,6 +176,7 @@ def _privileged(condition: PrivilegedCondition) -> Check:
 
 
 def _host_namespaces(condition: HostNamespaceCondition) -> Check:
+    """Returns a check that selects the named host namespaces, or every use if none is named."""
     stated = {name for name in ("network", "pid", "ipc") if getattr(condition, name)}
 
     def judge(item: Item) -> Sequence[Fault] | None:
@@ -187,6 +191,7 @@ def _host_namespaces(condition: HostNamespaceCondition) -> Check:
 
 
 def _host_access(condition: HostAccessCondition) -> Check:
+    """Returns a check that selects matching host paths and devices, and may require them read-only."""
     stated = {"host path": condition.paths, "device": condition.devices}
     patterns = {kind: Patterns(words) for kind, words in stated.items() if words or not any(stated.values())}
 
@@ -201,6 +206,7 @@ def _host_access(condition: HostAccessCondition) -> Check:
 
 
 def _host_ports(condition: HostPortCondition) -> Check:
+    """Returns a check that selects the host ports whose number and protocol match."""
     ports, protocols = Ranges(condition.ports), Patterns(condition.protocols)
 
     def judge(item: Item) -> Sequence[Fault] | None:
@@ -212,6 +218,7 @@ def _host_ports(condition: HostPortCondition) -> Check:
 
 
 def _volumes(condition: VolumeCondition) -> Check:
+    """Returns a check that selects volumes by kind, and limits the size of ephemeral ones."""
     kinds, most = Patterns(condition.kinds), condition.max_size_bytes
 
     def judge(item: Item) -> Sequence[Fault] | None:
@@ -229,6 +236,7 @@ def _volumes(condition: VolumeCondition) -> Check:
 
 
 def _node_selector(condition: NodeSelectorCondition) -> Check:
+    """Returns a check that the node selector has the required labels and no forbidden ones."""
     required = {key: Patterns((value,) if value else ("*",)) for key, value in condition.required.items()}
     forbidden = Patterns(condition.forbidden) if condition.forbidden else None
 
@@ -264,6 +272,7 @@ def _egress(condition: EgressCondition, *, accepts: bool) -> Check:
 
 
 def _sources(condition: SourceCondition) -> Check:
+    """Returns a check that selects containers by their kind of source and their program."""
     kinds, programs = Patterns(condition.kinds), Patterns(condition.programs)
 
     def judge(item: Item) -> Sequence[Fault] | None:
@@ -275,6 +284,7 @@ def _sources(condition: SourceCondition) -> Check:
 
 
 def _cel(text: str) -> Check:
+    """Compiles the CEL expression, and returns a check that selects a workload for which it is true."""
     expression = cel.compiled(text)
 
     def judge(item: Item) -> Sequence[Fault] | None:
@@ -284,6 +294,7 @@ def _cel(text: str) -> Check:
 
 
 def _short(text: str) -> str:
+    """Collapses the text's white space, and cuts it to 120 characters."""
     line = " ".join(text.split())
     return line if len(line) <= 120 else line[:117] + "..."
 

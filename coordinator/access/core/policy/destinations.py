@@ -55,6 +55,7 @@ class Destinations:
 
 
 def _network(word: str) -> IPv4Network | IPv6Network | None:
+    """Parses an IP address or network, or returns None for any other word."""
     try:
         return ip_network(word, strict=False)
     except ValueError:

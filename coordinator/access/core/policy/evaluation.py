@@ -92,6 +92,7 @@ class _Compiled:
         self.signs = any(rule.signatures is not None for rule in policy.spec.rules)
 
     def applies(self, facts: Facts) -> bool:
+        """Returns whether the policy matches the workload's namespace, type and labels, and the actor."""
         namespace = facts.metadata.namespace
         if not self._namespaces.match(namespace) or (self._exclude and self._match.match(namespace)):
             return False
@@ -118,6 +119,7 @@ class _Plan:
     workload without such items. `matching` holds the policies that apply only to some workloads."""
 
     def __init__(self, compiled: Iterable[_Compiled]) -> None:
+        """Indexes the rules of policies that always apply, and lists the others for matching later."""
         self.matching: list[_Compiled] = []
         self.broken: list[_PlacedRule] = []
         self.allows: dict[str, list[_AllowRule]] = {}  # by rule type
@@ -153,6 +155,7 @@ class PolicySet:
     """Holds all policies of one revision, compiled. Unchanged policies are reused from `before`."""
 
     def __init__(self, policies: Iterable[Policy], *, before: PolicySet | None = None) -> None:
+        """Compiles and indexes the policies by namespace, and reuses those unchanged since `before`."""
         known: Mapping[PolicyKey, _Compiled] = {} if before is None else before._by_key
         self._by_key: dict[PolicyKey, _Compiled] = {}
         for policy in policies:
@@ -372,6 +375,7 @@ class _Evaluation:
 
 
 def _compiled_rule(policy: Policy, rule: PolicyRule) -> _Rule:
+    """Compiles the rule's check; one that cannot be evaluated has no check, but a reason."""
     if rule.effect is None:
         return _Rule(rule, PolicyEffect.DENY, None, "this version does not know its effect")
     try:

@@ -71,6 +71,7 @@ class Facts:
 
     @cached_property
     def images(self) -> tuple[Item, ...]:
+        """Returns an item for each image or module that a container names."""
         found = []
         for path, container in self._containers:
             for field in ("image", "module"):

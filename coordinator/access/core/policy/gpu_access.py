@@ -31,6 +31,7 @@ def device_filter(state: State, namespace: str, spec: WorkloadSpec) -> Callable[
     checked = {name: matches([name]) for request in requests_of(spec) for name in policy_names(request)}
 
     def accepts(device: CdiDevice) -> bool:
+        """Returns whether the device is one of those that the policies have checked, or is covered by one."""
         own_names = [device.name, *(alias for alias in device.aliases if not alias.endswith("=all"))]
         return matches(own_names) in checked.values() or any(covers(name, device) for name in checked)
 

@@ -23,6 +23,7 @@ class Patterns:
         self._starred = tuple(tuple(word.split("*")) for word in self.words if "*" in word)
 
     def match(self, text: str) -> bool:
+        """Returns whether the text matches any exact or starred pattern, or the patterns match everything."""
         if self.every or text in self._exact:
             return True
         for parts in self._starred:  # noqa: SIM110 - half the time of any(), and each policy asks several times

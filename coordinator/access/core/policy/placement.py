@@ -39,6 +39,7 @@ def policies_of(state: State) -> PolicySet:
 
 
 def allows_unsandboxed(state: State, metadata: Metadata, spec: WorkloadSpec) -> bool:
+    """Returns whether a policy allows the workload to run unsandboxed; False if there are no policies."""
     return bool(state.table(Policy)) and policies_of(state).allows_unsandboxed(metadata, spec)
 
 

@@ -64,6 +64,8 @@ def _field_checks(condition: SecurityContextCondition) -> list[_Part]:
 
 
 def _non_root_check(wanted: bool) -> _Part:
+    """Returns a check that a container's being non-root equals `wanted`."""
+
     def part(container: ContainerContext) -> _Fault | None:
         """Returns a fault if the container's being non-root differs from `wanted`, else None."""
         context = container.context
@@ -77,6 +79,8 @@ def _non_root_check(wanted: bool) -> _Part:
 
 
 def _id_range_check(field: str, key: str, ranges: Ranges) -> _Part:
+    """Returns a check that this user or group id of a container is set and within the ranges."""
+
     def part(container: ContainerContext) -> _Fault | None:
         """Returns a fault if the user or group id is unset or outside the ranges, else None."""
         value = getattr(container.context, field)
@@ -106,6 +110,8 @@ def _additional_groups(ranges: Ranges) -> _Part:
 
 
 def _read_only_check(wanted: bool) -> _Part:
+    """Returns a check that a container's root file system being read-only equals `wanted`."""
+
     def part(container: ContainerContext) -> _Fault | None:
         """Returns a fault if the root file system's being read-only differs from `wanted`, else None."""
         if bool(container.context.read_only_root_filesystem) is wanted:
@@ -117,6 +123,8 @@ def _read_only_check(wanted: bool) -> _Part:
 
 
 def _profile_check(field: str, key: str, words: Patterns) -> _Part:
+    """Returns a check that the type of a container's seccomp or AppArmor profile matches `words`."""
+
     def part(container: ContainerContext) -> _Fault | None:
         """Returns a fault if the type of the seccomp or AppArmor profile is not allowed, else None."""
         profile: SecurityProfile | None = getattr(container.context, field)
@@ -154,6 +162,8 @@ def _may_be_unsandboxed(container: ContainerContext) -> bool:
 
 
 def _runtime_class_check(words: Patterns) -> _Part:
+    """Returns a check that every runtime class in which a container may run matches `words`."""
+
     def part(container: ContainerContext) -> _Fault | None:
         """Returns a fault if the container may run in a runtime class that is not allowed, else None."""
         name = container.context.runtime_class_name or _CLASS_OF[container.kind]

@@ -45,6 +45,7 @@ def key_of(field: dataclasses.Field[Any]) -> str:
 
 
 def _to_plain_value(item: object) -> object:
+    """Converts enums, tuples, mappings and records to plain values, and charges the work allowance."""
     if isinstance(item, StrEnum):
         return item.value
     if isinstance(item, str | int | bool):

@@ -79,6 +79,7 @@ class Headroom:
         return usage.held(self._state, filter(self._is_on_usable_node, replicas))
 
     def _is_on_usable_node(self, replica: Replica) -> bool:
+        """Returns whether the replica's node exists, is ready and is not draining."""
         node = self._state.nodes.get(replica.node_id)
         return node is not None and node.state is NodeState.READY and not node.draining
 

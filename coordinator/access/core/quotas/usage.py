@@ -71,6 +71,7 @@ class _Tally:
     """Holds the use of a namespace's workloads in one state, and updates it incrementally to a later state."""
 
     def __init__(self, state: State, namespace: str) -> None:
+        """Measures the use of all of the namespace's workloads."""
         self.total: Use = Counter()
         self._namespace = namespace
         self._uses: dict[WorkloadKey, Use] = {}
@@ -104,6 +105,7 @@ _tallies: Final[dict[str, _Tally]] = {}  # a cache; each result equals the sum o
 
 
 def _use_of_workloads(state: State, namespace: str) -> Use:
+    """Returns the total use of the namespace's workloads, from a cached tally that it updates."""
     tally = _tallies.pop(namespace, None)  # removed while in use, so another thread builds its own
     if tally is None or not tally.follow(state):
         tally = _Tally(state, namespace)

@@ -103,6 +103,7 @@ class _Adapter(requests.adapters.HTTPAdapter):
 
     @functools.cached_property
     def _tls(self) -> ssl.SSLContext:
+        """Returns a TLS context that trusts the CA's PEM, or else its file, or else the default bundle."""
         if self._ca_pem:
             return client_context(ca_pem=self._ca_pem)
         return client_context(ca_file=self._ca_file or requests.utils.DEFAULT_CA_BUNDLE_PATH)
@@ -311,6 +312,7 @@ def _place_order(acme: client.ClientV2, host: str, replaces: str) -> requests.Re
 
 
 def _renewal_url(acme: client.ClientV2) -> str:
+    """Returns the base URL of the CA's `renewalInfo` resource, or "" if the CA has none."""
     try:
         return str(acme.directory["renewalInfo"]).rstrip("/")
     except KeyError:

@@ -92,6 +92,7 @@ class CertificateController(LeaderLoop):
             await self._issuance.step()
 
     def end_term(self) -> None:
+        """Closes and drops the issuance of this term of leadership, if there is one."""
         if self._issuance is not None:
             self._issuance.close()
         self._issuance = None
@@ -140,6 +141,7 @@ class _Issuance:
         return (*tables, state.coordinators, self._backend.authority.root_sha256)
 
     def _is_due(self) -> bool:
+        """Returns whether to plan again, because the wake time has come or an input has changed."""
         now_ms = self._store.now_ms()
         if now_ms >= self._wake_at_ms or any(
             now is not seen for now, seen in zip(self._inputs(), self._seen, strict=True)
@@ -148,6 +150,7 @@ class _Issuance:
         return self._backend.state.nodes is not self._nodes and now_ms >= self._planned_at_ms + _NODES_INTERVAL_MS
 
     async def _start_work(self) -> None:
+        """Plans the hosts' next steps in the work pool, and spawns a task for each step."""
         state, now_ms = self._backend.state, self._store.now_ms()
         self._seen, self._nodes, self._planned_at_ms = self._inputs(), state.nodes, now_ms
         self._wake_at_ms = now_ms + _RETRY_MS  # for the names of S3 gateways; a task that ends meanwhile lowers it
@@ -323,6 +326,7 @@ class _Issuance:
             await self._put(after)
 
     async def _run_dns_step(self, step: Step) -> None:
+        """Publishes, checks or removes a TXT record, and delays the host if the step is not done yet."""
         create = (await self._import("dns01.solver")).DnsSolver
         solver = self._solver = self._solver or create(self._backend, self._put)
         work = {Action.PUBLISH: solver.publish, Action.CHECK: solver.check, Action.REMOVE: solver.remove}[step.action]

@@ -83,6 +83,7 @@ def renewal_time(*, now_ms: int, not_before_ms: int, expires_at_ms: int) -> int:
 
 
 def next_step(record: HostCertificate, wanted: Wanted | None, issuers: Issuers, *, now_ms: int) -> Step:
+    """Returns the host's next certificate step, or the removal of a stale TXT record when that is due."""
     step = _certificate_step(record, wanted, issuers, now_ms)
     stale = records.next_stale(step.record) if record.dns_records else None
     return step if stale is None else _or_when_due(step, Action.REMOVE, at_ms=stale.remove_at_ms, now_ms=now_ms)
@@ -96,6 +97,7 @@ def _or_when_due(step: Step, action: Action, *, at_ms: int, now_ms: int) -> Step
 
 
 def _certificate_step(record: HostCertificate, wanted: Wanted | None, issuers: Issuers, now_ms: int) -> Step:
+    """Returns the next step toward the wanted issuer's certificate, or retires an unwanted record."""
     if wanted is None:
         return _retire(record, now_ms)
     stored = record.stored

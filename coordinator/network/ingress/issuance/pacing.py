@@ -31,6 +31,7 @@ class OrderPacer:
     """Paces the orders of one term of leadership. It estimates those of earlier leaders from `records`."""
 
     def __init__(self, records: Iterable[HostCertificate], directory_url: str) -> None:
+        """Counts the past order attempts that the records show for this CA."""
         self._placed: list[tuple[int, list[_Counter]]] = []
         for record in records:
             self._placed += [(time_ms, _counters(record)) for time_ms in _attempts(record, directory_url)]

@@ -45,6 +45,7 @@ log = structlog.get_logger(__name__)
 
 class Images(BaseHandlers):
     async def ImportImage(self, stream: ImportStream, context: object) -> None:
+        """Streams an image archive to a node, records the import, and warns of replaced images."""
         start = await start_message(stream, "ImportImage")
         node = listing.exact(NODES, self._backend.state, required(start.node_id, "node_id"))
         backend = self._backend
@@ -64,6 +65,7 @@ class Images(BaseHandlers):
         )
 
     async def ListImages(self, request: pb.ListImagesRequest, context: object) -> pb.ListImagesResponse:
+        """Asks the node that the id or its prefix names for its images, and returns them sorted."""
         node = listing.by_prefix(NODES, self._backend.state, required(request.node_id, "node_id"))
         images = await _listed(self._backend, node.id)
         images.sort(key=lambda image: (image.reference, image.digest))
@@ -90,6 +92,7 @@ class Images(BaseHandlers):
                     yield pb.PullImageResponse(image=frame.image)
 
     async def PruneImages(self, request: pb.PruneImagesRequest, context: object) -> pb.PruneImagesResponse:
+        """Has the node delete its images that were unused for the given time, and returns them."""
         if request.unused_for_ms < 0:
             raise InvalidArgument("unused_for_ms must not be negative", reason="BadPruneRequest")
         node = listing.exact(NODES, self._backend.state, required(request.node_id, "node_id"))
@@ -222,6 +225,7 @@ class _Upload:
             raise
 
     async def _forward(self, channel: Channel) -> None:
+        """Forwards the client's archive to the node with progress replies; raises if `end` never comes."""
         reported_bytes = 0
         async for message in self._stream:
             kind = message.WhichOneof("message")

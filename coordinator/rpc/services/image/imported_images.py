@@ -111,6 +111,7 @@ class ImportedImages(BaseHandlers):
     async def GetImportedImage(
         self, request: pb.GetImportedImageRequest, context: object
     ) -> pb.GetImportedImageResponse:
+        """Returns the import record of an image, if the calling node was assigned to run or pull it."""
         state, node_id, reference = self._backend.state, current().caller.name, request.reference
         if not is_image_reference(reference):
             raise InvalidArgument(f"{reference[:80]!r} is not an image reference", reason="BadReference")

@@ -172,6 +172,7 @@ class LogsAndExec(Replicas):
 
 
 async def _to_client(channel: Channel, stream: ExecStream) -> None:
+    """Relays the command's start, output and exit code to the client; raises if the channel fails."""
     while True:
         frame = await received(channel)
         kind = frame.WhichOneof("frame")

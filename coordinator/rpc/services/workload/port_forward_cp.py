@@ -56,6 +56,7 @@ class ReplicaAccess(LogsAndExec):
         await relay_port(stream, channel, "PortForward", pb.PortForwardResponse)
 
     async def Copy(self, stream: CopyStream, context: object) -> None:
+        """Relays a file copy between the client and a volume, a node's path or a replica's container."""
         start = await start_message(stream, "Copy")
         if not start.path or len(start.path.encode()) > PATH_BYTES_MAX or "\0" in start.path:
             raise InvalidArgument(f"a path of 1 to {PATH_BYTES_MAX} bytes is required", reason="FieldRequired")
@@ -132,6 +133,7 @@ class ReplicaAccess(LogsAndExec):
         return volume
 
     async def GetUsage(self, request: pb.GetUsageRequest, context: object) -> pb.GetUsageResponse:
+        """Asks the nodes for the matching running replicas' usage, and lists the nodes that failed."""
         wanted = frozenset(request.replica_ids)
         query = listing.query(
             current(),

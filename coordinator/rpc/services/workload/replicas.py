@@ -64,6 +64,7 @@ def _to_proto(replica: Replica) -> types_pb2.Replica:
 
 
 def _without_scores(replica: Replica) -> types_pb2.Replica:
+    """Converts the replica, leaving out its placement's candidates and rejections."""
     message = _to_proto(replica)
     if message.HasField("placement"):
         del message.placement.candidates[:], message.placement.rejections[:]
@@ -71,6 +72,7 @@ def _without_scores(replica: Replica) -> types_pb2.Replica:
 
 
 def _query(request: pb.ListReplicasRequest | pb.WatchReplicasRequest) -> listing.Query[Replica]:
+    """Returns the caller's query for replicas, filtered by the request's workload and node."""
     workload, node_id = request.workload, request.node_id
 
     def where(replica: Replica) -> bool:

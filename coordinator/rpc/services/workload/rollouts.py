@@ -28,6 +28,7 @@ class Rollouts(BaseHandlers):
     _admissions: Admissions
 
     async def ControlRollout(self, request: pb.ControlRolloutRequest, context: object) -> pb.ControlRolloutResponse:
+        """Pauses, resumes, promotes or undoes a workload's rollout, and returns the workload."""
         namespace, name = self._named(request)
         action = from_proto(request, _RolloutRequest).action
         if action is None:
@@ -43,6 +44,7 @@ class Rollouts(BaseHandlers):
         return to_proto(changed(self._backend.state, (namespace, name), result), pb.ControlRolloutResponse)
 
     async def ListRevisions(self, request: pb.ListRevisionsRequest, context: object) -> pb.ListRevisionsResponse:
+        """Returns the workload's revision history with any current failure, hiding Compose values if due."""
         record = find_workload(self._backend.state, request)
         record = with_failure(record, failure_of(self._backend.state, record))
         revisions = [to_proto(revision, types_pb2.WorkloadRevision) for revision in record.history]

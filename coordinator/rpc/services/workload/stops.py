@@ -26,6 +26,7 @@ class Stops(BaseHandlers):
     _admissions: Admissions
 
     async def StopWorkloads(self, request: pb.StopWorkloadsRequest, context: object) -> pb.StopWorkloadsResponse:
+        """Stops workloads or single containers; refuses the latter on nodes of an earlier release."""
         command = commands.StopWorkloads(*_checked(request), request.grace_ms, tuple(request.containers))
         state = self._backend.state
         for name in container_stops.by_workload(command.containers):
@@ -37,6 +38,7 @@ class Stops(BaseHandlers):
         return pb.StopWorkloadsResponse(workloads=await self._write_all(command, erase_data=request.erase_data))
 
     async def StartWorkloads(self, request: pb.StartWorkloadsRequest, context: object) -> pb.StartWorkloadsResponse:
+        """Starts, reruns or restarts workloads or containers, checking first that a restart can return."""
         command = commands.StartWorkloads(
             *_checked(request), request.rerun, request.restart, request.grace_ms, tuple(request.containers)
         )

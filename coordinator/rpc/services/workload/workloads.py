@@ -81,6 +81,7 @@ class Workloads(BaseHandlers):
     _admissions: Admissions
 
     async def CreateWorkload(self, request: pb.CreateWorkloadRequest, context: object) -> pb.CreateWorkloadResponse:
+        """Creates the workload after admission, and raises AlreadyExists if its name is taken."""
         metadata, spec = await read(request, _parse_create, self._backend.state)
         try:
             put = PutWorkload(metadata, spec, expected_revision=0)
@@ -132,6 +133,7 @@ class Workloads(BaseHandlers):
         return None
 
     async def ApplyWorkloads(self, request: pb.ApplyWorkloadsRequest, context: object) -> pb.ApplyWorkloadsResponse:
+        """Writes or dry-runs the workloads separately, dependencies first, and returns each one's outcome."""
         puts = [_merged(self._backend, put) for put in await read(request, puts_of, self._backend.state)]
         if request.dry_run:
             outcomes = await _dry_run(self._backend, self._admissions, puts, erase_data=request.erase_data)
@@ -175,6 +177,7 @@ class Workloads(BaseHandlers):
         return to_proto(changed(self._backend.state, (namespace, name), result), pb.RestartWorkloadResponse)
 
     async def GetWorkload(self, request: pb.GetWorkloadRequest, context: object) -> pb.GetWorkloadResponse:
+        """Returns the workload with its status, hiding the values of a Compose project where required."""
         state, answer = self._backend.state, pb.GetWorkloadResponse()
         record = find_workload(state, request)
         fill(workload_view(state, record), answer.workload)
@@ -239,6 +242,7 @@ def changed(state: State, key: tuple[str, str], result: ApplyResult) -> ChangeRe
 
 
 def find_workload(state: State, request: Named) -> WorkloadRecord:
+    """Returns the workload that the request names, and raises NotFound if there is none."""
     key = listing.checked_key("workload", request)
     if (record := state.workloads.get(key)) is None:
         raise _not_found(*key)
@@ -268,6 +272,7 @@ async def _start_tasks(calls: Iterable[Coroutine[object, object, object]]) -> li
 
 
 def _parse_create(request: pb.CreateWorkloadRequest, state: State) -> tuple[Metadata, WorkloadSpec]:
+    """Returns the request's metadata and spec with defaults filled in, and raises on any violation."""
     metadata, spec, violations = _with_defaults(from_proto(request, Manifest), state)
     refuse_violations(violations)
     return metadata, spec
@@ -390,12 +395,14 @@ async def _dry_run(backend: Backend, admissions: Admissions, puts: list[PutWorkl
 
 
 def _accepted(put: PutWorkload, result: ApplyResult) -> pb.ApplyOutcome:
+    """Returns the outcome message for a workload that was written, with its change and revision."""
     return pb.ApplyOutcome(
         namespace=put.metadata.namespace, name=put.metadata.name, changed=result.changed, revision=result.revision
     )
 
 
 def _refused(put: PutWorkload, error: CloudlessError) -> pb.ApplyOutcome:
+    """Returns the outcome message for a workload that was refused, with the error's fields."""
     return pb.ApplyOutcome(
         namespace=put.metadata.namespace,
         name=put.metadata.name,

@@ -88,6 +88,7 @@ def _has_failed_over(volume: PersistentVolume) -> bool:
 
 
 def _advance(state: State, members: Members, deadlines: Deadlines) -> Iterator[Command]:
+    """Yields the command for the transfer's next step or its failure, if there is one."""
     transfer, to_node = transfer_of(members[0]), ""
     if transfer.phase is TransferPhase.STARTING:
         step = _starting(state, members, deadlines)
@@ -156,6 +157,7 @@ def _needs_no_transfer(state: State, volume: PersistentVolume) -> bool:
 
 
 def _is_copying(state: State, volume: PersistentVolume) -> bool:
+    """Returns whether the volume's transfer is in the copying phase and its copy is not filled yet."""
     transfer = undecided(volume)
     return transfer is not None and transfer.phase is TransferPhase.COPYING and not rules.is_filled(state, volume)
 

@@ -237,6 +237,7 @@ def _fence_ms(state: State, members: Members) -> int:
 def _start(
     members: Members, kind: TransferKind, *, automatic: bool = False, to_node: str = "", obstacle: str = ""
 ) -> StartVolumeTransfer:
+    """Returns the command that starts a transfer of the members, without a target if it is obstructed."""
     names, first = tuple(member.metadata.name for member in members), members[0]
     return StartVolumeTransfer(
         first.metadata.namespace,

@@ -127,6 +127,7 @@ class TargetRequirements:
         self._boards: dict[str, Planner] = {}
 
     def space_obstacle(self, node: Node, *, reusing: bool = False) -> str:
+        """Returns why the node cannot hold the copies (state, agent, owner's terms, space), or else ""."""
         size_bytes, owner = 0, node.device.owner
         for member in self._members:
             standby = standby_on(self._state, member, node.id) if reusing and takes_sync(node) else None
@@ -146,6 +147,7 @@ class TargetRequirements:
         return ""
 
     def replica_obstacle(self, node: Node) -> str:
+        """Returns why the volumes' users could not run on the node, or "" if they all could."""
         if all(member.status.node_id == node.id for member in self._members):
             return ""  # a restore: the replicas belong there already
         if node.draining or node.cordoned:

@@ -101,6 +101,7 @@ def start_for(state: State, asked: TransferVolumeRequest, *, now_ms: int) -> Sta
 
 
 def warnings_for(state: State, command: StartVolumeTransfer) -> list[str]:
+    """Returns the transfer's warnings about damaged files and about what it would leave stranded."""
     return [*mending.warnings(state, command), *_stranded(state, command)]
 
 
@@ -116,6 +117,7 @@ def _stranded(state: State, command: StartVolumeTransfer) -> list[str]:
 
 
 def _volume(state: State, namespace: str, name: str) -> PersistentVolume:
+    """Validates the name and returns the volume; raises NotFound if it is missing or being deleted."""
     namespace = namespace_or_default(namespace)
     refuse_violations(validate_metadata(Metadata(name, namespace), dotted=True))
     volume = state.table(PersistentVolume).get((namespace, name))
@@ -143,6 +145,7 @@ def _cancellation(volume: PersistentVolume) -> AdvanceVolumeTransfer:
 
 class Transfers(BaseHandlers):
     async def TransferVolume(self, request: pb.TransferVolumeRequest, context: object) -> pb.TransferVolumeResponse:
+        """Starts or dry-runs a move, restore or failover, and returns its volumes and warnings."""
         backend, asked = self._backend, from_proto(request, TransferVolumeRequest)
         await backend.store.read_barrier()
         state, warnings = backend.state, []

@@ -78,6 +78,7 @@ from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrig
 
 
 def start_transfer(t: Transition, command: StartVolumeTransfer) -> ApplyResult:
+    """Begins a move or restore, schedules a failover, or records the obstacle that refuses either."""
     kind, names = command.kind, command.volumes
     wanted = 0 if kind is MOVE or command.obstacle else len(names)
     if kind is None or not names or len(set(names)) != len(names) or len(command.snapshots) != wanted:
@@ -145,6 +146,7 @@ def _promoted(state: State, volume: PersistentVolume, node_id: str) -> Persisten
 
 
 def _standby_to_use(state: State, volume: PersistentVolume, node_id: str) -> PersistentVolume | None:
+    """Returns the standby on the node that a direct transfer uses, or None for any other transfer."""
     if not (transfer := transfer_of(volume)).direct:
         return None
     return standby_on(state, volume, node_id) if transfer.kind is MOVE else _promoted(state, volume, node_id)
@@ -194,6 +196,7 @@ def _begin(t: Transition, members: Members, to_node: str) -> None:
 
 
 def _check_target(state: State, node_id: str, size_bytes: int) -> None:
+    """Raises unless the node exists, supports snapshots, and has this much free space for volumes."""
     node = state.nodes.get(node_id)
     if node is None:
         raise NotFound(f"node {node_id} does not exist", reason="NodeUnknown")
@@ -207,6 +210,7 @@ def _check_target(state: State, node_id: str, size_bytes: int) -> None:
 
 
 def advance_transfer(t: Transition, command: AdvanceVolumeTransfer) -> ApplyResult:
+    """Applies one step to all volumes of a transfer, unless the command's id or phase is stale."""
     volume, before = t.state.table(PersistentVolume).get((command.namespace, command.name)), t.state
     transfer = volume.status.transfer if volume else None
     if volume is None or transfer is None or (transfer.id, transfer.phase) != (command.transfer_id, command.phase):
@@ -430,6 +434,7 @@ def keep_copy(t: Transition, command: KeepVolumeCopy) -> ApplyResult:
 
 
 def _finish(t: Transition, members: Members, message: str) -> None:
+    """Marks the transfer as done with its pause, and emits the moved or restored events."""
     transfer = transfer_of(members[0])
     pause_ms = max(0, t.now_ms - transfer.stopped_at_ms) if transfer.stopped_at_ms else 0
     _enter(t, members, TransferPhase.DONE, pause_ms=pause_ms, message=message)

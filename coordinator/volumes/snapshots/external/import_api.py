@@ -30,6 +30,7 @@ class Imports(BaseHandlers):
     async def ImportVolumeSnapshot(
         self, request: pb.ImportVolumeSnapshotRequest, context: object
     ) -> pb.ImportVolumeSnapshotResponse:
+        """Records a snapshot of an external bucket and seals any credentials, without copying data."""
         metadata = defaults.metadata_of(from_proto(request.metadata, Metadata))
         command = ImportVolumeSnapshot(metadata, from_proto(request.snapshot, ExternalSnapshot))
         refuse_violations(violations(command))

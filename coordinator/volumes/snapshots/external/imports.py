@@ -59,6 +59,7 @@ class ImportVolumeSnapshot(Command):
 
 
 def credentials_name(metadata: Metadata) -> str:
+    """Returns the name under which the credentials of an imported snapshot are sealed."""
     return f"import/{metadata.namespace}/{metadata.name}"
 
 

@@ -45,6 +45,7 @@ class Airflow:
         self._backend, self._engine = backend, engine_of(backend)
 
     async def ListDags(self, request: pb.ListDagsRequest, context: object) -> pb.ListDagsResponse:
+        """Returns the named or all DAGs of the namespace, with their stale settings and last runs."""
         namespace, state = namespace_or_default(request.namespace), self._backend.state
         names = (
             [workflow_name(request.name)]
@@ -65,6 +66,7 @@ class Airflow:
         return pb.ListDagsResponse(dags=dags)
 
     def _dag(self, version: WorkflowVersion, state: State) -> pb.Dag:
+        """Builds the DAG message of a workflow version, with its schedule, pause state and next due time."""
         spec, triggers = workflow_pb2.WorkflowSpec.FromString(version.spec), triggers_of(self._backend, version)
         schedule, due_ms = schedules.schedule_of(version), triggers.next_due_ms
         dates = timetable.run_dates(schedule, due_ms) if due_ms and schedule and schedule.timetable else None
@@ -92,6 +94,7 @@ class Airflow:
         )
 
     async def SearchDagRuns(self, request: pb.SearchDagRunsRequest, context: object) -> pb.SearchDagRunsResponse:
+        """Returns the matching DAG runs and their total; raises if their inputs make the page too large."""
         namespace, size_bytes = namespace_or_default(request.namespace), 0
         search.check(request)
         state, schedule = self._backend.state, None
@@ -130,6 +133,7 @@ class Airflow:
     async def ListTaskInstances(
         self, request: pb.ListTaskInstancesRequest, context: object
     ) -> pb.ListTaskInstancesResponse:
+        """Returns all task instances of a run, or those of one step in full detail."""
         namespace = namespace_or_default(request.namespace)
         folded = Instances(graph_of((await reading.load(self._engine, namespace, request.run))[0]))
         run, _ = await reading.load_with_progress(self._engine, namespace, request.run, folded)
@@ -188,6 +192,7 @@ def _named(folded: Instances, run: Run, step: str, map_index: int) -> list[Insta
 
 
 def _all_instances(folded: Instances, run: Run) -> pb.ListTaskInstancesResponse:
+    """Returns a response with all of the run's task instances; raises if there are too many."""
     found = list(itertools.islice(_counted(folded, run), INSTANCES_MAX + 1))
     if len(found) > INSTANCES_MAX:
         raise InvalidArgument(f"the run has more than {INSTANCES_MAX:,} task instances", reason="PageTooLarge")

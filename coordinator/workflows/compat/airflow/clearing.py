@@ -165,6 +165,7 @@ async def clear_instances(exchange: Exchange) -> Reply:
 
 
 def _selection(given: Mapping[str, Any]) -> Selection:
+    """Reads which task instances to clear, by default only failed ones, and refuses invalid filters."""
     failed, running = given.get("only_failed", True), given.get("only_running", False)
     if failed and running:
         raise unsupported("body", "only_running", "only_failed and only_running both are set to True")

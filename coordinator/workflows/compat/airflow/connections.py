@@ -59,6 +59,7 @@ async def list_connections(exchange: Exchange) -> Reply:
 
 
 async def get_connection(exchange: Exchange) -> Reply:
+    """Answers with the connection's id and none of its values, after looking up the stored ids."""
     await _ids(exchange)
     return Reply(_shown(exchange.variables["id"]))
 
@@ -81,6 +82,7 @@ async def put_connection(exchange: Exchange) -> Reply:
 
 
 async def import_connections(exchange: Exchange) -> Reply:
+    """Stores the connections that a bulk request creates in the secret, and answers with its results."""
     found, reply = await bulk.to_create(exchange, await _ids(exchange), _TYPES, _REQUIRED)
     if found:
         await _store(exchange, found)

@@ -82,6 +82,7 @@ async def list_runs(exchange: Exchange) -> Reply:
 
 
 async def get_run(exchange: Exchange, run_id: str = "") -> Reply:
+    """Answers with the DAG run that has the given id, or else the one in the path, with its input."""
     return Reply(views.dag_run(await one(exchange, run_id, with_input=True)))
 
 

@@ -46,6 +46,7 @@ async def call(exchange: Exchange, rpc: str, request: Any) -> Any:
 
 
 async def list_dags(exchange: Exchange) -> Reply:
+    """Answers with a filtered, ordered page of DAGs; `exclude_stale` is accepted but has no effect."""
     query = DAGS.read(exchange)
     parameters.single(exchange, "exclude_stale", parameters.boolean, True)  # a stale DAG still runs
     if parameters.single(exchange, "tags_match_mode", one_of("any", "all"), "any") == "all":
@@ -95,6 +96,7 @@ async def graph_of(exchange: Exchange, version: int = 0) -> tuple[Graph, str]:
 
 
 async def _tasks(exchange: Exchange) -> list[views.Body]:
+    """Returns the Airflow bodies of all tasks of the DAG in the path."""
     found, author = await graph_of(exchange)
     nodes = (node for members in found.members.values() for node in members)
     return [views.task(found, node, author) for node in nodes if identity.is_task(found, node)]

@@ -27,6 +27,7 @@ async def _count(exchange: Exchange, dag_id: str, state: str) -> int:
 
 
 async def _versions(exchange: Exchange) -> list[views.Body]:
+    """Fetches all versions of the DAG in the path, and returns their bodies by ascending number."""
     dag_id, found = (await dags.get_dag(exchange)).body["dag_id"], []
     request = workflow_pb2.ListWorkflowVersionsRequest(name=dags.name_of(exchange))
     while True:
@@ -68,6 +69,7 @@ async def get_version(exchange: Exchange) -> Reply:
 
 
 async def list_tags(exchange: Exchange) -> Reply:
+    """Answers with a page of the sorted, distinct tags of all DAGs."""
     return Reply(
         page_of(exchange, "tags", sorted({tag for dag in await _all_dags(exchange) for tag in views.tags(dag)}))
     )

@@ -51,6 +51,7 @@ class Instance:
 
     @property
     def state(self) -> str:
+        """Returns Airflow's name for the step's state, which is `awaiting_input` for a waiting human task."""
         human = self.node.work is not None and self.node.work.executor is Executor.HUMAN
         return "awaiting_input" if human and self.step.state == "waiting" else _STATES[self.step.state]
 

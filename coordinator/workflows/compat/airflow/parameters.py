@@ -28,16 +28,19 @@ _is_integer = re.compile(r"[+-]?\d{1,9}", re.ASCII).fullmatch
 
 
 def text(_: str, value: str) -> list[str]:
+    """Parses a text parameter by returning it unchanged in a list of one."""
     return [value]
 
 
 def integer(name: str, value: str) -> list[int]:
+    """Returns the parameter as a list of one integer, or raises Airflow's validation error."""
     if not _is_integer(value):
         raise invalid("query", name, "int_parsing", "Input should be a valid integer, of at most 9 digits")
     return [int(value)]
 
 
 def boolean(name: str, value: str) -> list[bool]:
+    """Returns the parameter as a list of one boolean, or raises Airflow's validation error."""
     if value.lower() not in _BOOLEANS:
         raise invalid("query", name, "bool_parsing", "Input should be a valid boolean, unable to interpret input")
     return [_BOOLEANS[value.lower()]]
@@ -52,6 +55,7 @@ def seconds(name: str, value: str) -> list[int]:
 
 
 def time_ms(where: str, name: str, value: str) -> int:
+    """Parses an ISO 8601 time, in UTC if it has no zone, into epoch milliseconds, or refuses it."""
     try:
         found = datetime.fromisoformat(value)
         return round((found if found.tzinfo else found.replace(tzinfo=UTC)).timestamp() * 1000)
@@ -60,10 +64,13 @@ def time_ms(where: str, name: str, value: str) -> int:
 
 
 def instant(name: str, value: str) -> list[int]:
+    """Returns the ISO 8601 query parameter as a list of one time in epoch milliseconds."""
     return [time_ms("query", name, value)]
 
 
 def one_of(*choices: str, none: bool = False) -> Parser:
+    """Returns a parser that accepts only the choices, and with `none` maps "none" or "no_status" to None."""
+
     def parse(name: str, value: str) -> list[str | None]:
         if none and value in ("none", "no_status"):
             return [None]
@@ -126,6 +133,7 @@ _TESTS: Final[Mapping[str, Callable[[Any, Any], bool]]] = {
 
 
 def _holds(condition: Condition, value: object) -> bool:
+    """Returns whether the value, or for `eq` any entry of a list, meets any operand of the condition."""
     if condition.operator == "eq":
         return any(entry in condition.values for entry in (value if isinstance(value, list) else [value]))
     return value is not None and any(_TESTS[condition.operator](value, operand) for operand in condition.values)

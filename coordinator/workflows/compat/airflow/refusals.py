@@ -22,6 +22,7 @@ def invalid(where: str, name: str, type_: str, text: str) -> Refusal:
 
 
 def unsupported(where: str, name: str, why: str = "") -> Refusal:
+    """Returns a validation refusal that the named value is not supported, with the optional reason."""
     return invalid(where, name, "value_error", "This value is not supported" + (f": {why}" if why else ""))
 
 

@@ -32,6 +32,7 @@ async def _call(exchange: Exchange, method: str, **fields: Any) -> Any:
 
 
 def _backfill(dag_id: str, found: trigger_pb2.Backfill) -> views.Body:
+    """Returns Airflow's body for a backfill, with an id derived from its workflow and its number."""
     return {
         **dict.fromkeys(("dag_id", "dag_display_name"), dag_id),
         **dict.fromkeys(("created_at", "updated_at"), views.time(found.created_ms)),
@@ -96,6 +97,7 @@ async def cancel_backfill(exchange: Exchange) -> Reply:
 
 
 async def _assets(exchange: Exchange, datasets: Sequence[lineage_pb2.Dataset]) -> list[views.Body]:
+    """Fetches the graphs of the workflows that use the datasets, and returns the assets' bodies."""
     graphs = {}
     for name in {step.workflow for dataset in datasets for step in (*dataset.writers, *dataset.readers)}:
         request = workflow_pb2.GetWorkflowVersionRequest(namespace=exchange.namespace, name=name)
@@ -125,6 +127,7 @@ def _asset(dataset: lineage_pb2.Dataset, graphs: Mapping[str, graph.Graph]) -> v
 
 
 async def _datasets(exchange: Exchange) -> list[lineage_pb2.Dataset]:
+    """Fetches all datasets of the namespace, across all pages."""
     request, found = lineage_pb2.ListDatasetsRequest(namespace=exchange.namespace), []
     while True:
         page = await exchange.call(_DATASETS, request)
@@ -140,6 +143,7 @@ async def list_assets(exchange: Exchange) -> Reply:
 
 
 async def get_asset(exchange: Exchange) -> Reply:
+    """Answers with the asset whose name has the path's id as its CRC-32, or refuses with 404."""
     for dataset in await _datasets(exchange):
         if str(zlib.crc32(dataset.name.encode())) == exchange.variables["id"]:
             return Reply((await _assets(exchange, [dataset]))[0])
@@ -168,6 +172,7 @@ async def list_pools(exchange: Exchange) -> Reply:
 
 
 async def get_pool(exchange: Exchange, name: str = "") -> Reply:
+    """Answers with the pool of the given name, or else of the path's, or refuses with 404."""
     name = name or exchange.variables["name"]
     if (found := (await _pools(exchange)).get(name)) is None:
         raise Refusal(404, f"The Pool with name: `{name[:250]}` was not found")
@@ -175,12 +180,14 @@ async def get_pool(exchange: Exchange, name: str = "") -> Reply:
 
 
 async def put_pool(exchange: Exchange) -> Reply:
+    """Creates or resizes the pool that the body names, and answers with it and status 201."""
     given = await parameters.body(exchange, _POOL, required=("name", "slots"), fixed={"team_name": None})
     await _call(exchange, "PutPool", name=given["name"], slots=given["slots"])
     return Reply((await get_pool(exchange, given["name"])).body, 201)
 
 
 async def patch_pool(exchange: Exchange) -> Reply:
+    """Sets an existing pool's slots and answers with it, refusing a different name in the body."""
     given = await parameters.body(exchange, _POOL | {"pool": str}, required=("slots",), fixed={"team_name": None})
     name = (await get_pool(exchange)).body["name"]
     if given.get("pool", name) != name:
@@ -190,6 +197,7 @@ async def patch_pool(exchange: Exchange) -> Reply:
 
 
 async def import_pools(exchange: Exchange) -> Reply:
+    """Writes the pools of a bulk request, deleting those with -1 slots, and answers with its results."""
     limited = [name for name, pool in (await _pools(exchange)).items() if pool["slots"] >= 0]
     found, reply = await bulk.to_create(exchange, limited, _POOL, ("name", "slots"))
     for name, pool in found.items():

@@ -85,11 +85,13 @@ def _variable(name: str, value: str, *, hidden: bool = False) -> dict[str, Any]:
 
 
 async def list_variables(exchange: Exchange) -> Reply:
+    """Answers with a page of the config map's variables by name, without those of the secret."""
     found = sorted((variable_name(key), value) for key, value in (await _stored(exchange)).spec.data.items())
     return Reply(page_of(exchange, "variables", [_variable(*pair) for pair in found]))
 
 
 async def get_variable(exchange: Exchange) -> Reply:
+    """Answers with the variable from the config map, or refuses it as missing."""
     name = exchange.variables[_NAME]
     if (value := (await _stored(exchange)).spec.data.get(variable_key(name))) is None:
         raise _missing(name)
@@ -97,6 +99,7 @@ async def get_variable(exchange: Exchange) -> Reply:
 
 
 async def put_variable(exchange: Exchange) -> Reply:
+    """Creates a variable, or updates the one in the path; refuses a duplicate or a missing one."""
     given = await parameters.body(exchange, _TYPES, required=("key", "value"), fixed={"team_name": None})
     name, value, is_new = given["key"], _text(given.get("value")), _NAME not in exchange.variables
     if exchange.variables.get(_NAME, name) != name:
@@ -128,6 +131,7 @@ async def delete_variable(exchange: Exchange) -> Reply:
 
 
 async def import_variables(exchange: Exchange) -> Reply:
+    """Writes the variables of a bulk request, and answers with its results."""
     keys = (*(await _stored(exchange)).spec.data, *await _secret_keys(exchange))
     new, reply = await bulk.to_create(exchange, set(map(variable_name, keys)), _TYPES, ("key", "value"))
     await _change(exchange, lambda _: {name: _text(entity.get("value")) for name, entity in new.items()})

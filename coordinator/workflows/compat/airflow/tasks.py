@@ -57,11 +57,13 @@ XCOMS: Final = Listing(
 
 
 async def instances_of(exchange: Exchange, found: Any, **fields: Any) -> list[Any]:
+    """Fetches the task instances of the DAG run, with the fields as further request filters."""
     request = airflow_pb2.ListTaskInstancesRequest(run=found.run.id, **fields)
     return list((await call(exchange, "AirflowService/ListTaskInstances", request)).instances)
 
 
 async def list_instances(exchange: Exchange) -> Reply:
+    """Answers with a filtered page of the task instances of one run or of all; refuses too many."""
     query = INSTANCES.read(exchange)
     if exchange.variables["dag_run_id"] == ALL:
         runs = await dag_runs.several(exchange, [test for test in query.conditions if test.field in _OF_RUN])
@@ -124,6 +126,7 @@ async def get_instance(exchange: Exchange) -> Reply:
 
 
 async def get_log(exchange: Exchange) -> Reply:
+    """Answers with the log of one try as JSON or NDJSON, or with a line that explains why it has none."""
     parameters.single(exchange, "full_content", parameters.boolean, False)  # an answer is never one part of several
     text = exchange.variables["try_number"]
     if not (text.isascii() and text.isdigit() and len(text) < 10):
@@ -177,6 +180,7 @@ def _xcoms(task: airflow_pb2.TaskInstance) -> dict[str, Any]:
 
 
 async def list_xcoms(exchange: Exchange) -> Reply:
+    """Answers with a page of one task instance's XCom entries, without their values."""
     query, step = XCOMS.read(exchange), exchange.variables["task_id"]
     if step == ALL:
         raise unsupported("path", "task_id", "name one task")

@@ -42,14 +42,17 @@ NO_CURSORS: Final = dict.fromkeys(("total_entries_limit", "next_cursor", "previo
 
 
 def time(time_ms: int | None) -> str | None:
+    """Formats epoch milliseconds as an ISO 8601 UTC time ending in `Z`, or returns None for None."""
     return None if time_ms is None else (EPOCH + timedelta(milliseconds=time_ms)).isoformat().replace("+00:00", "Z")
 
 
 def duration_ms(task: airflow_pb2.TaskInstance) -> int | None:
+    """Returns the time from the start to the end, or None unless both are set."""
     return task.ended_ms - task.started_ms if task.ended_ms and task.started_ms else None
 
 
 def _times(task: Any) -> Body:
+    """Returns `start_date`, `end_date` and `duration` in seconds, each None if it is unknown."""
     took_ms = duration_ms(task)
     start, end = time(task.started_ms or None), time(task.ended_ms or None)
     return {"start_date": start, "end_date": end, "duration": None if took_ms is None else took_ms / 1000}
@@ -60,6 +63,7 @@ def _names(dag_id: str) -> Body:
 
 
 def tags(dag: airflow_pb2.Dag) -> list[str]:
+    """Returns the DAG's labels as sorted tags: `name=value`, or just the name if the value is empty."""
     return [f"{name}={value}" if value else name for name, value in sorted(dag.labels.items())]
 
 
@@ -99,11 +103,13 @@ def dag(namespace: str, found: airflow_pb2.Dag) -> Body:
 
 
 def _delta(duration_ms: int) -> Body:
+    """Returns the duration as Airflow's serialized TimeDelta object."""
     delta = timedelta(milliseconds=duration_ms)
     return {"__type": "TimeDelta", "days": delta.days, "seconds": delta.seconds, "microseconds": delta.microseconds}
 
 
 def downstream(graph: Graph, node: Node) -> list[str]:
+    """Returns the sorted ids of the nodes that directly follow or depend on the node."""
     return sorted({*node.targets, *(dependent.id for dependent in graph.dependents.get(node.id, ()))})
 
 
@@ -143,6 +149,7 @@ def logical_date_ms(found: airflow_pb2.DagRun) -> int | None:
 
 
 def run_after_ms(found: airflow_pb2.DagRun) -> int:
+    """Returns the date of a scheduled or backfill run, and the creation time of any other."""
     return int(found.run.date_ms if found.run_type in ("scheduled", "backfill") else found.run.created_ms)
 
 
@@ -223,6 +230,7 @@ def instance(found: airflow_pb2.DagRun, task: airflow_pb2.TaskInstance) -> Body:
 
 
 def xcom(found: airflow_pb2.DagRun, task: airflow_pb2.TaskInstance, key: str) -> Body:
+    """Returns Airflow's body for an XCom entry, without its value."""
     return {
         **_names(found.dag_id),
         **_dates(found),

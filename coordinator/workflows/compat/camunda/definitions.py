@@ -37,6 +37,7 @@ class Definition:
 
 
 def process_fields(process_id: str, *, version: int, generation: int) -> Item:
+    """Returns Camunda's fields for a process definition: `version` is its key, `generation` its version."""
     return {
         "processDefinitionId": process_id,
         "processDefinitionKey": str(version),
@@ -53,6 +54,7 @@ class Definitions:
         self._known: dict[int, Definition] = {}
 
     async def by_key(self, version: int) -> Definition:
+        """Returns the process definition with this version uid, which it fetches once and caches."""
         if version not in self._known:
             self._known[version] = await self._get(version=version)
         return self._known[version]
@@ -61,6 +63,7 @@ class Definitions:
         return await self._get(name=workflow_name(process_id), generation=generation)
 
     async def _get(self, **which: Any) -> Definition:
+        """Fetches the workflow version that the arguments select, and returns it with its decoded graph."""
         request = workflow_pb2.GetWorkflowVersionRequest(namespace=self._exchange.namespace, **which)
         view = (await self._exchange.call("WorkflowService/GetWorkflowVersion", request)).version
         return Definition(view, graph.decode(view.graph))
@@ -98,6 +101,7 @@ def form_fields(form_id: str, *, version: int, generation: int) -> Item:
 
 
 async def search(exchange: Exchange) -> Reply:
+    """Answers a search of process definitions, among all versions or only the latest."""
     sortable = {"name": str, "processDefinitionId": str, "processDefinitionKey": str, "version": int}
     wanted = await searching.read(exchange, tuple(sortable), **sortable, isLatestVersion=bool)
     latest, name, definitions = wanted.filter.get("isLatestVersion", False), workflow_in(wanted), Definitions(exchange)
@@ -119,6 +123,7 @@ async def search(exchange: Exchange) -> Reply:
 
 
 async def _described(exchange: Exchange, definition: Definition) -> Item:
+    """Returns the definition's response item, with its name, resource and whether it has a start form."""
     item = definition.fields
     item |= {"version": item.pop("processDefinitionVersion"), "name": definition.name, "versionTag": None}
     resource = f"{item['processDefinitionId']}.{'bpmn' if definition.view.spec.bpmn.xml else 'yaml'}"
@@ -145,6 +150,7 @@ async def get(exchange: Exchange) -> Reply:
 
 
 async def start_form(exchange: Exchange) -> Reply:
+    """Answers with the definition's start form, or 204 if it has none; an undeployed one is NotFound."""
     definition = await _named(exchange)
     form_id, schema = await _start_form(exchange, definition)
     if not form_id:

@@ -212,6 +212,7 @@ def _processes_and_forms(deployment: _Deployment, stored: dict[str, Any], versio
 
 
 def _decisions(deployment: _Deployment, versions: dict[Link, int]) -> Iterator[Item]:
+    """Yields the deployment response's items for each DMN file and each of its decisions."""
     for file, content in deployment.decision_files:
         own, root = (
             {decision: versions[Link("decision", decision)] for decision in content.decisions},

@@ -74,6 +74,7 @@ def _without_scope_key(item: Item) -> Item:
 
 
 async def get(exchange: Exchange) -> Reply:
+    """Answers with the element instance that the path's key names, or raises NotFound."""
     run_id, token = keys.split_element(exchange.variables["key"], "elementInstanceKey")
     run, visit = await visits.one(exchange, run_id, token, executor=visits.NONE if token == ROOT_TOKEN else "")
     if run is None or (visit is None and token != ROOT_TOKEN):
@@ -82,6 +83,7 @@ async def get(exchange: Exchange) -> Reply:
 
 
 async def search(exchange: Exchange) -> Reply:
+    """Answers a search of element instances, which include each process instance's root."""
     own = ("elementInstanceKey", "elementId", "elementName", "type", "state", "incidentKey", "startDate", "endDate")
     filters = dict.fromkeys((*_OF_PROCESS, *own, _SCOPE), str)
     wanted = await searching.read(exchange, (*_OF_PROCESS, *own), **filters, hasIncident=bool)
@@ -99,6 +101,7 @@ async def search(exchange: Exchange) -> Reply:
 
 
 def _job_state(visit: visit_pb2.StepVisit) -> str:
+    """Returns Camunda's job state: CREATED, COMPLETED, CANCELED, FAILED or ERROR_THROWN."""
     if visit.state in ("succeeded", "cancelled", "skipped"):
         return "COMPLETED" if visit.state == "succeeded" else "CANCELED"
     if visit.state == "open" and visit.status not in ("incident", "backoff"):

@@ -23,6 +23,7 @@ _NEUTRAL: Final[Mapping[str, Any]] = {
 
 
 def unsupported(what: str) -> InvalidArgument:
+    """Returns the NotSupported error that names the unsupported feature."""
     return InvalidArgument(f"{what[:200]} is not supported", reason="NotSupported", remedy="see docs/bpmn.md")
 
 
@@ -30,6 +31,7 @@ class Fields:
     """Validates a JSON object and reads its fields. `known` gives the type of each field. Null counts as absent."""
 
     def __init__(self, tree: Any, path: str = "", /, **known: type) -> None:
+        """Checks the object's fields against the known types, ignoring nulls and refusing unknown ones."""
         if not isinstance(tree, dict):
             raise InvalidArgument(f"{path.rstrip('.')} must be an object", reason="BadValue")
         self._path, self._tree = path, {name: value for name, value in tree.items() if value is not None}
@@ -52,6 +54,7 @@ class Fields:
         return self._tree[name]
 
     def positive(self, name: str) -> int:
+        """Returns the required integer field, and raises InvalidArgument unless it is above 0."""
         if (value := self.need(name)) <= 0:
             raise InvalidArgument(f"{self._path}{name} must be greater than 0", reason="BadValue")
         return int(value)
@@ -61,6 +64,7 @@ class Fields:
         return json_values.checked(self._tree[name], self._path + name) if name in self._tree else ""
 
     def texts(self, name: str) -> list[str]:
+        """Returns the field's list of strings, empty if it is absent; other entries raise InvalidArgument."""
         if not all(isinstance(entry, str) for entry in self.get(name, ())):
             raise InvalidArgument(f"{self._path}{name} must be a list of text", reason="BadValue")
         return list(self.get(name, ()))
@@ -71,6 +75,7 @@ class Fields:
 
 
 async def body(exchange: Exchange, /, **known: type) -> Fields:
+    """Reads the request's JSON body, and returns it as fields that are checked against the known types."""
     return Fields(await exchange.json(), **known)
 
 

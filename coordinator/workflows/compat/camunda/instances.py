@@ -36,6 +36,7 @@ def _run_id(exchange: Exchange) -> int:
 
 
 async def _run(exchange: Exchange, run_id: int) -> Any:
+    """Fetches the workflow run with this id in the request's namespace."""
     request = pb.GetWorkflowRunRequest(namespace=exchange.namespace, id=run_id)
     return (await exchange.call(RUNS + "GetWorkflowRun", request)).run
 
@@ -114,11 +115,13 @@ def _instance(run: pb.WorkflowRun, definition: Definition) -> Item:
 
 
 async def get(exchange: Exchange) -> Reply:
+    """Answers with the process instance that the path's key names."""
     run = await _run(exchange, _run_id(exchange))
     return Reply(_instance(run, await Definitions(exchange).by_key(run.version)))
 
 
 async def search(exchange: Exchange) -> Reply:
+    """Answers a search of process instances, by their fields or their variables."""
     wanted = await searching.read(
         exchange,
         ("processInstanceKey", "processDefinitionId", "processDefinitionKey", "startDate", "endDate", "state"),
@@ -173,6 +176,7 @@ async def search(exchange: Exchange) -> Reply:
 
 
 async def cancel(exchange: Exchange) -> Reply:
+    """Cancels the process instance that the path's key names."""
     await body(exchange)
     request = pb.CancelWorkflowRunRequest(namespace=exchange.namespace, id=_run_id(exchange))
     await exchange.call(RUNS + "CancelWorkflowRun", request)
@@ -231,6 +235,7 @@ def _token_in(run_id: int, key: str) -> int:
 
 
 async def set_variables(exchange: Exchange) -> Reply:
+    """Sets variables in the scope of the element instance that the path's key names."""
     given = await body(exchange, variables=dict, local=bool)
     given.need("variables")
     run_id, token = keys.split_element(exchange.variables["key"], "elementInstanceKey")
@@ -246,6 +251,7 @@ async def set_variables(exchange: Exchange) -> Reply:
 
 
 async def search_incidents(exchange: Exchange) -> Reply:
+    """Answers a search of active incidents with their creation times, and refuses other states."""
     names = ("incidentKey", "processInstanceKey", "processDefinitionId", "processDefinitionKey", "elementId")
     filters = dict.fromkeys((*names, "elementInstanceKey", "jobKey", "errorType", "state"), str)
     wanted = await searching.read(exchange, tuple(filters), **filters)
@@ -285,6 +291,7 @@ async def search_incidents(exchange: Exchange) -> Reply:
 
 
 async def resolve(exchange: Exchange) -> Reply:
+    """Resolves the incident that the path's key names, by retrying its step."""
     await body(exchange)
     run_id, sequence = keys.split(exchange.variables["key"], "incidentKey")
     request = pb.ResolveIncidentRequest(namespace=exchange.namespace, id=run_id, sequence=sequence)

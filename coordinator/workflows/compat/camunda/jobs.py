@@ -65,6 +65,7 @@ async def activate(exchange: Exchange) -> Reply:
 
 
 async def complete(exchange: Exchange) -> Reply:
+    """Completes the job with its variables, and raises InvalidArgument if the output is rejected."""
     given = await body(exchange, variables=dict)
     request = pb.CompleteTaskRequest(**_job(exchange), output_json=given.json("variables") or "{}")
     if rejection := (await exchange.call("WorkerService/CompleteTask", request)).rejection:
@@ -73,6 +74,7 @@ async def complete(exchange: Exchange) -> Reply:
 
 
 async def fail(exchange: Exchange) -> Reply:
+    """Fails the job with the body's message, remaining retries (by default 0), backoff and variables."""
     given = await body(exchange, retries=int, errorMessage=str, retryBackOff=int, variables=dict)
     request = pb.FailTaskRequest(
         **_job(exchange),
@@ -118,6 +120,7 @@ def _message(exchange: Exchange, given: Fields) -> dict[str, Any]:
 
 
 async def publish(exchange: Exchange) -> Reply:
+    """Publishes a message and answers with its key; a duplicate id raises AlreadyExists."""
     given = await body(exchange, name=str, correlationKey=str, variables=dict, timeToLive=int, messageId=str)
     request = trigger_pb2.PublishMessageRequest(
         **_message(exchange, given), ttl_ms=given.get("timeToLive"), id=given.get("messageId")

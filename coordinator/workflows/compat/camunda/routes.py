@@ -24,6 +24,7 @@ _GONE: Final = frozenset({"RunFinished", "NoIncident", "NotATask"})
 
 
 def _refusal(error: CloudlessError, status: int, path: str) -> Reply:
+    """Returns the error's problem body, mapping failed preconditions to 404 or 409."""
     title = error.grpc_status
     if isinstance(error, FailedPrecondition):
         status, title = (404, "NOT_FOUND") if error.reason in _GONE else (409, "INVALID_STATE")

@@ -43,6 +43,7 @@ def _named(exchange: Exchange) -> dict[str, Any]:
 
 
 def _form_id(headers: Any) -> str:
+    """Returns the id of the task's embedded or linked form from its headers, or ""."""
     key = headers.get(FORM_KEY, "")
     return str(key.removeprefix(_EMBEDDED) if key.startswith(_EMBEDDED) else headers.get(FORM_ID, ""))
 
@@ -52,6 +53,7 @@ def _form(task: pb.HumanTask) -> Item:
 
 
 def _task(task: pb.HumanTask, state: str = _OPEN, ended_ms: int = 0) -> Item:
+    """Returns Camunda's item for a user task, in the given state and with the given end time."""
     headers, key = dict(task.headers), keys.inner(task.run_id, task.token)
     form_id = _form_id(headers)
     return {
@@ -94,11 +96,13 @@ def _visited(run: visit_pb2.RunVisits, visit: visit_pb2.StepVisit) -> Any:
 
 
 def _item(run: Any, visit: visit_pb2.StepVisit) -> Item:
+    """Returns Camunda's user task item for a step visit, whether it is open or has ended."""
     state = _ENDED.get(visit.state, _OPEN)
     return _task(_visited(run, visit), state, 0 if state == _OPEN else visit.changed_ms)
 
 
 async def search(exchange: Exchange) -> Reply:
+    """Answers a search of user tasks, which finds only open ones unless the filter asks for ended ones."""
     names = ("state", "assignee", "candidateUser", "candidateGroup", "elementId", "name", "processDefinitionId")
     by_key = ("userTaskKey", "elementInstanceKey", "processInstanceKey", "processDefinitionKey")
     dates = ("creationDate", "completionDate", "dueDate", "followUpDate")
@@ -158,6 +162,7 @@ async def _ended(exchange: Exchange) -> tuple[Any, Any]:
 
 
 async def get(exchange: Exchange) -> Reply:
+    """Answers with the user task that the path's key names, whether it is open or has ended."""
     task = await _open(exchange)
     return Reply(_task(task) if task else _item(*await _ended(exchange)))
 
@@ -190,6 +195,7 @@ async def variables(exchange: Exchange) -> Reply:
 
 
 async def assign(exchange: Exchange) -> Reply:
+    """Assigns the user task, by default overriding another assignee; refuses a custom action."""
     given = await body(exchange, assignee=str, allowOverride=bool, action=str)
     if given.get("action", "assign") != "assign":
         raise unsupported("a custom action")
@@ -206,6 +212,7 @@ async def unassign(exchange: Exchange) -> Reply:
 
 
 async def complete(exchange: Exchange) -> Reply:
+    """Completes the user task with the variables, without checking them against its form."""
     given = await body(exchange, variables=dict, action=str)
     if given.get("action", "complete") != "complete":
         raise unsupported("a custom action")

@@ -27,6 +27,7 @@ async def scopes_of(exchange: Exchange, run_id: int) -> dict[str, dict[str, Any]
 
 
 async def search(exchange: Exchange) -> Reply:
+    """Answers a search of variables, which needs a name, a process instance or a scope."""
     filters = dict.fromkeys(("processInstanceKey", "scopeKey", "name", "value"), str)
     wanted = await searching.read(exchange, ("name", "value", "scopeKey", "processInstanceKey"), **filters)
     scope = wanted.filter.get("scopeKey")
@@ -55,6 +56,7 @@ async def search(exchange: Exchange) -> Reply:
 
 
 def variable(name: str, value: Any, *, run_id: int, token: int) -> Item:
+    """Returns Camunda's item for a variable of a token's scope, with its value as JSON text."""
     where = {"scopeKey": keys.element(run_id, token), "processInstanceKey": str(run_id)}
     named = {"name": name, "variableKey": keys.derived(run_id, str(token), name), "tenantId": TENANT}
     return {**where, **named, "value": json_values.encode(value), "rootProcessInstanceKey": None}

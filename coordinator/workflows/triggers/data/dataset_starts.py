@@ -71,6 +71,7 @@ def _room(transaction: Transaction, catalog: Catalog, current: WorkflowVersion) 
 
 
 def _start_partitions(transaction: Transaction, catalog: Catalog, current: WorkflowVersion, count: int) -> None:
+    """Starts runs for up to `count` of the oldest ready partitions, and deletes their records."""
     records = Records(transaction, current)
     for key in partitions.oldest_first(transaction, catalog, current, READY)[:count]:
         if not transaction.full and (partition := records.get(Partition, READY, key)) is not None:
@@ -79,6 +80,7 @@ def _start_partitions(transaction: Transaction, catalog: Catalog, current: Workf
 
 
 def _start(transaction: Transaction, current: WorkflowVersion, given: str) -> None:
+    """Starts a run for a changed dataset, or emits a warning event if that is refused."""
     try:
         starts.start(transaction, starts.StartRequest(current.namespace, current.name, given, ACTOR, "dataset"))
     except (InvalidArgument, FailedPrecondition) as error:

@@ -36,6 +36,7 @@ class Lineage:
         return any(self._visible(namespace) for namespace, _ in self._catalog.datasets.get(dataset, ()))
 
     def _workflows(self, dataset: str) -> list[WorkflowVersion]:
+        """Returns the current versions of the visible workflows that declare the dataset, sorted."""
         keys = sorted(key for key in self._catalog.datasets.get(dataset, ()) if self._visible(key[0]))
         return [version for key in keys if (version := current_version(self._state, *key)) is not None]
 
@@ -50,6 +51,7 @@ class Lineage:
                 yield pb.DatasetStep(namespace=version.namespace, workflow=version.name, step=node.id), node
 
     def dataset(self, name: str) -> pb.Dataset:
+        """Returns the dataset's writers, readers, last write, any later failure, freshness and staleness."""
         state, versions = self._state, self._workflows(name)
         keys = [(version.namespace, version.name) for version in versions]
         write, failure = (datasets.last(state, kind, name, keys) for kind in (records.WRITE, records.FAILURE))

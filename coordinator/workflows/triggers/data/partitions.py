@@ -163,6 +163,7 @@ def drop_excess(transaction: Transaction, catalog: Catalog, current: WorkflowVer
 
 
 def input_of(key: str, partition: Partition) -> str:
+    """Returns a run's JSON input with the partition's key, its sources and its time, if it has one."""
     time = {"partitionTime": partition.time} if partition.time else {}
     sources = {dataset: list(keys) for dataset, keys in partition.sources.items()}
     return json_values.encode({"partitionKey": key, "partitionSources": sources, **time})

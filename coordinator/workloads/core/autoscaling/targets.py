@@ -16,6 +16,7 @@ from cloudless.resources.autoscaler.model import Autoscaler
 
 @remembered  # called for each write of a workload
 def _by_workload(autoscalers: Map[Key, Autoscaler]) -> Mapping[WorkloadKey, Sequence[str]]:
+    """Returns the sorted names of the autoscalers that target each workload."""
     found: dict[WorkloadKey, list[str]] = {}
     for namespace, name in sorted(autoscalers):
         found.setdefault((namespace, autoscalers[namespace, name].spec.workload), []).append(name)

@@ -127,6 +127,7 @@ def _newest(state: State, record: WorkloadRecord) -> list[Replica]:
 
 
 def _meets(state: State, record: WorkloadRecord, condition: DependencyCondition) -> bool:
+    """Returns whether enough replicas of the workload's newest generation have reached the condition."""
     replicas = _newest(state, record)
     reached = sum(_has_reached(state, replica, condition) for replica in replicas)
     if record.spec.type in RUN_TYPES:
@@ -137,6 +138,7 @@ def _meets(state: State, record: WorkloadRecord, condition: DependencyCondition)
 
 
 def _has_reached(state: State, replica: Replica, condition: DependencyCondition) -> bool:
+    """Returns whether the replica has started, is ready or has completed, as the condition requires."""
     phase = replica.status.phase
     if phase is ReplicaPhase.SUCCEEDED or condition is DependencyCondition.COMPLETED:
         return phase is ReplicaPhase.SUCCEEDED
@@ -151,6 +153,7 @@ def _has_reached(state: State, replica: Replica, condition: DependencyCondition)
 
 
 def _has_failed(state: State, record: WorkloadRecord) -> bool:
+    """Returns whether the newest generation's last run, its rollout or a finished replica has failed."""
     if record.spec.type in RUN_TYPES:
         runs = [run for run in record.runs if run.generation == record.generation and run.phase is not RunPhase.SKIPPED]
         return bool(runs) and runs[-1].phase is RunPhase.FAILED
@@ -161,6 +164,7 @@ def _has_failed(state: State, record: WorkloadRecord) -> bool:
 
 
 def _why_unsatisfiable(state: State, record: WorkloadRecord, dependency: Dependency) -> str:
+    """Returns why the dependency cannot be met without intervention, or "" if it still can."""
     other = _target(state, record, dependency)
     if other is None:
         return "does not exist; apply it, or make the dependency optional"

@@ -58,6 +58,7 @@ _Start = tuple[int, int | None]  # a new replica's attempt number and index
 
 
 def plan_runs(builder: PlanBuilder, deadlines: Deadlines) -> None:
+    """Adds the next steps of a job's or cron's runs to the builder's plan."""
     _Runs(builder, deadlines).plan()
 
 
@@ -240,6 +241,7 @@ class _Runs:
         return not any(self._may_run(replica) for replica in others)
 
     def _finish(self, run: JobRun, phase: RunPhase, reason: str = "") -> None:
+        """Records the run in the plan as ended now, with its phase, reason and final counts."""
         succeeded, failed = self._tally(run)
         run = self._counted(run)
         self._runs[run.number] = replace(
@@ -327,6 +329,7 @@ class _Runs:
         return suspension.WAITS_FOR_NODE
 
     def _fits_elsewhere(self, replica: Replica) -> bool:
+        """Returns whether another node has capacity for a copy of the replica, and the quota allows one."""
         planner = self._planner_for(self._generation_of(replica.run))
         return planner.has_room_besides(replica.node_id) and self._builder.has_quota_for_copy(replica)
 

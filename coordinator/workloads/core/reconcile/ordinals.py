@@ -22,6 +22,7 @@ from cloudless.core.spec import Ordinals, RolloutStrategy, WorkloadSpec
 
 
 def plan_ordinals(builder: PlanBuilder, deadlines: Deadlines, ordinals: Ordinals) -> None:
+    """Adds the placements and stops of a service with ordinals to the builder's plan."""
     _Ordinals(builder, ordinals).plan(deadlines)
 
 
@@ -89,6 +90,7 @@ class _Ordinals:
         return advance_rollout(builder, deadlines, desired=len(self._wanted), available=available, outdated=outdated)
 
     def _scale_down(self) -> None:
+        """Stops surplus replicas from the highest ordinal down, one at a time unless they are parallel."""
         for replica in sorted(self._surplus, key=lambda r: (r.ordinal or 0, r.id), reverse=True):
             if replica.ordinal is None:
                 self._stop(replica, "Replaced")

@@ -249,6 +249,7 @@ def evicts(node: Node, spec: WorkloadSpec, *, frozen: bool = False) -> bool:
 
 
 def _backoff(record: WorkloadRecord) -> Backoff:
+    """Returns the workload's restart backoff, with defaults for the values that it does not state."""
     stated = record.spec.restart_policy.backoff
     return Backoff(
         initial_ms=stated.initial_ms or _DEFAULT_BACKOFF.initial_ms,

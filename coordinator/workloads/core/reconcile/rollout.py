@@ -183,6 +183,7 @@ def _restamped(progress: RolloutProgress, deadlines: Deadlines) -> RolloutProgre
 
 
 def _completed(progress: RolloutProgress, *, available: int, now_ms: int) -> RolloutProgress:
+    """Returns the progress with its generation stable, and phase Complete unless it was rolled back."""
     rolled_back = progress.phase is RolloutPhase.ROLLED_BACK
     message = progress.message if rolled_back else ""
     if progress.paused:
@@ -218,6 +219,7 @@ def _rolls_back(record: WorkloadRecord, progress: RolloutProgress) -> bool:
 
 
 def _duration(ms: int) -> str:
+    """Formats the time in the largest of h, m and s that divides it exactly, or else in ms."""
     for unit, size in (("h", 3_600_000), ("m", 60_000), ("s", 1000)):
         if ms >= size and ms % size == 0:
             return f"{ms // size}{unit}"

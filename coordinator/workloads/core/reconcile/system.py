@@ -28,6 +28,7 @@ _ENDED = (ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED)
 
 
 def plan_system(builder: PlanBuilder, deadlines: Deadlines) -> None:
+    """Plans the stops, replacements and placements that leave one replica on each matching node."""
     groups, record = builder.groups, builder.record
     matching = set(matching_nodes(builder.state, record.metadata, record.spec))
     eligible = eligible_nodes(builder.state, record.metadata, record.spec)

@@ -22,6 +22,7 @@ def parse(text: str) -> set[int]:
 
 
 def to_text(indexes: Iterable[int]) -> str:
+    """Formats the indexes as sorted, comma-separated ranges, such as `0-2,5`."""
     parts = []
     for _, pairs in groupby(enumerate(sorted(indexes)), key=lambda pair: pair[1] - pair[0]):
         first, *others = (index for _, index in pairs)
@@ -48,6 +49,7 @@ def with_results(run: JobRun, succeeded: set[int], failures: Counter[int], retri
 
 
 def unfinished(run: JobRun, completions: int) -> set[int]:
+    """Returns the indexes below `completions` that have neither completed nor failed."""
     return set(range(completions)) - parse(run.completed_indexes) - parse(run.failed_indexes)
 
 

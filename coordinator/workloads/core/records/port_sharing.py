@@ -18,6 +18,7 @@ SCHEMA: Final = 3  # the log schema that introduced shared host ports
 
 
 def can_share(node: Node) -> bool:
+    """Returns whether the node's agent reports the feature for sharing host ports."""
     return node.device.has_feature(FEATURE)
 
 

@@ -28,6 +28,7 @@ ACCOUNTED: Final = ("cpu_millis", "memory_bytes", "storage_bytes", "egress_bps",
 
 
 def plus(left: ResourceAmounts, right: ResourceAmounts) -> ResourceAmounts:
+    """Returns the sum of each resource, capped at the maximum amount."""
     return ResourceAmounts(
         min(left.cpu_millis + right.cpu_millis, _MAX),
         min(left.memory_bytes + right.memory_bytes, _MAX),

@@ -61,6 +61,7 @@ def finishes(spec: WorkloadSpec | None, status: ReplicaStatus) -> bool:
 
 
 def ended_by_device(status: ReplicaStatus) -> bool:
+    """Returns whether the status's reason blames the device, as for a reboot, and not the program."""
     return status.reason in _OF_THE_DEVICE or status.reason == _REBOOTED
 
 
@@ -133,6 +134,7 @@ def scheduled_from(before: WorkloadRecord | None, after: WorkloadRecord, now_ms:
 
 
 def _same_due_times(left: WorkloadSpec, right: WorkloadSpec) -> bool:
+    """Returns whether both specs have the same cron, time zone and suspension, or both no schedule."""
     if left.schedule is None or right.schedule is None:
         return left.schedule is right.schedule
     ours, theirs = left.schedule, right.schedule

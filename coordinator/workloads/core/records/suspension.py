@@ -30,6 +30,7 @@ def has_progress(replica: Replica) -> bool:
 
 
 def is_suspended(state: State, replica: Replica) -> bool:
+    """Returns whether the replica's node is not ready, or its device freezes its work."""
     node = state.nodes.get(replica.node_id)
     return node is not None and (node.state is not NodeState.READY or batch.freezes(node.device))
 

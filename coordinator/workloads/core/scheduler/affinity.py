@@ -185,6 +185,7 @@ def _weight(term: Affinity | AntiAffinity) -> float:
 
 
 def _describe_target(term: Affinity | AntiAffinity, name: str) -> str:
+    """Describes the term's target by its label conditions, or by its workload, which defaults to `name`."""
     if not by_labels(term):
         return term.workload or name
     conditions = [f"{key}={value}" for key, value in sorted(term.match_labels.items())]

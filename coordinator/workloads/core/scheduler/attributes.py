@@ -76,4 +76,5 @@ def value(facet: str, node: Node, usage: NodeUsage | None) -> Hashable:
 
 
 def pressure(usage: NodeUsage | None) -> tuple[str, ...]:
+    """Returns the names of the resources under pressure, or none if there is no usage report."""
     return () if usage is None else usage.pressure

@@ -111,6 +111,7 @@ def _record(facts: Ints, now_ms: int) -> _Record:
 
 
 def utilization(table: NodeTable, ask: ResourceAmounts, *, own: Ints, wanted: int) -> Floats:
+    """Returns each node's mean CPU and memory fill after the request, less the workload's own share."""
     capacity = table.facts[CAPACITY]
     asks = np.array([[ask.cpu_millis], [ask.memory_bytes]], np.float64)
     stated = capacity[:2] > 0

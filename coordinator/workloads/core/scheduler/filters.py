@@ -116,6 +116,7 @@ def kind_filters(spec: WorkloadSpec, granted: Sequence[Filter] = (), *, by_polic
 def _kind_filters(
     spec: WorkloadSpec, granted: Sequence[Filter], features: Sequence[str] = (), *, by_policy: bool
 ) -> Iterator[Filter]:
+    """Yields the spec's filters for taints, labels, locality, agent, host access, runtime and features."""
     placement = spec.placement
     yield Filter("taints", (FacetCheck("taints", _taints(placement.tolerations)),))
     if placement.node_selector:
@@ -163,6 +164,7 @@ def _owner(namespace: str | None) -> Check:
     """Returns the check that a node's owner accepts work now, and from this namespace."""
 
     def check(terms: tuple[bool, str, tuple[str, ...]] | None) -> str | None:
+        """Returns why the node's owner does not admit the namespace's work now, or None."""
         if terms is None:
             return None
         accepting, reason, namespaces = terms
@@ -199,6 +201,8 @@ def untolerated(tolerations: Sequence[Toleration], taints: Sequence[Taint]) -> l
 
 
 def _taints(tolerations: tuple[Toleration, ...]) -> Check:
+    """Returns a check that names the first taint that is not tolerated, or returns None."""
+
     def check(taints: tuple[Taint, ...]) -> str | None:
         for taint in untolerated(tolerations, taints):
             value = f"={taint.value}" if taint.value else ""
@@ -218,6 +222,8 @@ def _equals(key: str, wanted: str) -> Check:
 
 
 def _locality(regions: tuple[str, ...], zones: tuple[str, ...]) -> Check:
+    """Returns a check that rejects a node outside the required regions or zones."""
+
     def check(place: tuple[str, str]) -> str | None:
         region, zone = place
         if regions and region not in regions:
@@ -236,6 +242,8 @@ def _agent(needed: int) -> Callable[[int], str | None]:
 
 
 def _host_access(spec: WorkloadSpec) -> Check:
+    """Returns a check that rejects a node whose owner does not list the spec's host paths or devices."""
+
     def check(listed: tuple[tuple[str, ...], tuple[str, ...]]) -> str | None:
         return host_access_refusal(spec, host_paths=listed[0], devices=listed[1]) or None
 
@@ -292,6 +300,7 @@ def _runtime(spec: WorkloadSpec, *, by_policy: bool) -> Check:
 
 
 def _why_not_under_proot(spec: WorkloadSpec, proot: RuntimeInfo, *, by_policy: bool) -> str:
+    """Returns why the spec cannot run under the node's proot, or "" if it can."""
     if what := unsandboxed.unsupported(spec):
         return f"it has no containers, and proot cannot provide {what}"
     allowed = unsandboxed.is_allowed(spec, by_policy=by_policy)
@@ -416,6 +425,7 @@ def _features(reasons: dict[str, str]) -> Check:
     """Returns the check that a node has each feature in `reasons`, which holds the reason to reject one without it."""
 
     def check(value: Sequence[Feature]) -> str | None:
+        """Returns the reason for the first required feature that the node lacks, or None."""
         features = {f.name: f for f in value}
         for name, reason in reasons.items():
             found = features.get(name)
@@ -464,6 +474,7 @@ class CapacityFilter:
 
 
 def capacity_filters(fragment: ResourceAmounts) -> tuple[CapacityFilter, ...]:
+    """Returns one capacity filter for each accounted resource that is requested in a non-zero amount."""
     asked = ((name, row, getattr(fragment, name)) for row, name in enumerate(resources.ACCOUNTED))
     return tuple(CapacityFilter(name, row, ask) for name, row, ask in asked if ask)
 

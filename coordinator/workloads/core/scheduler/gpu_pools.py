@@ -20,6 +20,7 @@ class GpuPools:
     """Allocates GPUs node by node, and so skips the nodes that `static` rejects for not offering the devices."""
 
     def __init__(self, state: State, table: NodeTable, record: WorkloadRecord, static: Iterable[Verdict]) -> None:
+        """Reads the GPU claims on each node that offers GPUs, and judges whether one more replica fits."""
         self._state, self._table, self._spec = state, table, record.spec
         self._allowed = device_filter(state, record.metadata.namespace, record.spec)
         self.verdict = Verdict(GPUS, np.zeros(len(table), np.int32), [])

@@ -24,6 +24,7 @@ def any_of(terms: Sequence[NodeAffinity]) -> Callable[[tuple[str | None, ...]], 
     reason = f"node affinity asks for {wanted[:_REASON_MAX]}"
 
     def check(values: tuple[str | None, ...]) -> str | None:
+        """Returns None if the label values satisfy any of the terms, and otherwise the reason."""
         labels = {key: value for key, value in zip(keys, values, strict=True) if value is not None}
         return None if any(meets_all(term.match_expressions, labels) for term in terms) else reason
 

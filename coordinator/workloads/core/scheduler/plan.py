@@ -92,6 +92,7 @@ class Planner:
         ordinal: int | None = None,
         counted: OwnReplicas | None = None,
     ) -> None:
+        """Filters and scores all nodes for the workload, and places nothing yet."""
         self._spec = record.spec
         self._weights = weights
         self._now_ms = now_ms
@@ -216,6 +217,7 @@ class Planner:
         )
 
     def _domain_counts(self, terms: list[Term], static: list[Verdict]) -> list[DomainCounts]:
+        """Returns each term's counts by topology domain, over the nodes that pass the static filters."""
         if not terms:
             return []
         eligible = np.ones(len(self.table), np.bool_)

@@ -20,6 +20,7 @@ def missing_platforms(record: WorkloadRecord) -> Mapping[str, str]:
 
 
 def platform_filters(record: WorkloadRecord) -> tuple[Filter, ...]:
+    """Returns a filter for the platforms that an image lacks, or no filter if none is known missing."""
     if not (missing := missing_platforms(record)):
         return ()
     has_fallback = sources_for(record.spec) != (Source.IMAGE,)

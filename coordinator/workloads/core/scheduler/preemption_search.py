@@ -153,6 +153,7 @@ class PreemptionSearch:
         return {key for key in found if not self._is_affinity_target(key, near)} if near else found
 
     def _is_affinity_target(self, key: WorkloadKey, near: Iterable[Affinity]) -> bool:
+        """Returns whether one of the affinity terms selects this workload of the same namespace."""
         return key[0] == self._me[0] and any(
             selects(term, owner=self._me[1], name=key[1], labels=labels)
             for term in near
@@ -235,6 +236,7 @@ class PreemptionSearch:
         return bool(self._ports) and not self._shares(self._table.ids[row])
 
     def _ports_free(self, row: int, without: Iterable[Replica]) -> bool:
+        """Returns whether the needed host ports are free on the row's node once these replicas are gone."""
         if not self._ports:
             return True
         gone = {replica.id for replica in without}

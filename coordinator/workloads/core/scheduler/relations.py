@@ -28,6 +28,7 @@ K = TypeVar("K")
 
 
 def by_labels(term: Affinity | AntiAffinity) -> bool:
+    """Returns whether the term selects by labels or expressions rather than by a workload's name."""
     return bool(term.match_labels or term.match_expressions)
 
 
@@ -155,6 +156,7 @@ _recent: Final[list[Relations]] = []  # a cache of recent versions, newest last
 
 
 def relations_of(state: State) -> Relations:
+    """Returns the state's relations from a small cache, or derives them from those of an earlier state."""
     for known in reversed(_recent):
         if known.workloads is state.workloads:
             return known

@@ -29,6 +29,7 @@ class FailureHistory:
     """Holds where the workload's work has failed. It is empty unless the workload is a job or a cron."""
 
     def __init__(self, state: State, record: WorkloadRecord) -> None:
+        """Counts the failures and suspicions by node, from the record and a job's runs."""
         self._state, self._record = state, record
         self._failures = Counter(retries.listed(record, retries.FAILED_ON))
         self._strikes = Counter(retries.listed(record, retries.SUSPECTS))
@@ -79,6 +80,7 @@ class FailureHistory:
         return any(map(self._is_same_work, self._state.replicas_on(node_id)))
 
     def _is_same_work(self, replica: Replica) -> bool:
+        """Returns whether the replica is unfinished work of this workload, or of this step's workflow run."""
         own, spec = self._record, self._state.spec_of(replica)
         if spec is None or replica.namespace != own.metadata.namespace or runs.is_result(replica):
             return False

@@ -195,6 +195,7 @@ def utilization(
 
 
 def is_metered(node: Node, usage: NodeUsage | None) -> bool:
+    """Returns whether the node's device or its latest usage report says that its link is metered."""
     return node.device.metered if usage is None else usage.metered or node.device.metered
 
 

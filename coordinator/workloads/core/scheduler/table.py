@@ -187,12 +187,14 @@ class NodeTable:
         return table
 
     def _copy(self) -> NodeTable:
+        """Returns a shallow copy with its own dictionary of facets."""
         table = object.__new__(NodeTable)
         table.__dict__.update(self.__dict__)
         table._facets = dict(self._facets)
         return table
 
     def _drop(self, rows: list[int]) -> None:
+        """Deletes these rows from every column, and renumbers the remaining nodes."""
         self._move(lambda column: np.delete(column, rows, axis=-1))
         gone = set(rows)
         for name in ("ids", "nodes", "usages"):

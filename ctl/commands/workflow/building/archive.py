@@ -83,6 +83,7 @@ def _json(value: Any) -> io.BytesIO:
 
 
 def _add(archive: tarfile.TarFile, name: str, file: IO[bytes], size: int) -> None:
+    """Adds the file, from its start, to the archive as a member of this name and size."""
     entry = tarfile.TarInfo(name)
     entry.size = size
     file.seek(0)

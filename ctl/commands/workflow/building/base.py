@@ -91,6 +91,7 @@ def _blob_path(descriptor: Any) -> str:
 
 
 def _open(archive: tarfile.TarFile, name: str) -> IO[bytes]:
+    """Opens an archive member; raises KeyError if it is missing, or ValueError if it is no file."""
     try:
         file = archive.extractfile(name)
     except KeyError:

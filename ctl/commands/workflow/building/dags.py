@@ -230,6 +230,7 @@ def _on_archive(app: App, image: DagImage, work: Path) -> str:
 
 
 def _has_airflow(base: BaseImage) -> bool:
+    """Returns whether any layer of the image contains the supported version of Airflow's core."""
     for name in base.layers:
         with tarfile.open(fileobj=base.open(name), mode="r|*") as members:
             if any(f"/apache_airflow_core-{AIRFLOW_VERSION}.dist-info" in member.name for member in members):

@@ -71,12 +71,14 @@ def write_project_layer(layer: Path, staged: Path, links: Mapping[str, str]) -> 
 
 
 def write_packages_layer(layer: Path, packages: Path) -> None:
+    """Writes an uncompressed tar layer with all files of the packages directory."""
     with tarfile.open(layer, "w", format=tarfile.PAX_FORMAT) as archive:
         for path in _walk(packages, lambda _: True):
             _add(archive, packages, path, PACKAGES)
 
 
 def _walk(path: Path, wanted: Callable[[Path], bool]) -> Iterator[Path]:
+    """Yields the path and its wanted descendants in sorted order, without following symlinks."""
     yield path
     if path.is_dir() and not path.is_symlink():
         for child in filter(wanted, sorted(path.iterdir(), key=lambda entry: entry.name)):

@@ -240,6 +240,7 @@ def _root(document: WorkflowManifest) -> Path:
 
 
 def _stored_steps(app: App, name: str) -> Sequence[workflow_pb2.WorkflowStep]:
+    """Fetches the steps of the stored workflow, or returns none if it does not exist."""
     request = workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=name)
     try:
         return rpc.GetWorkflow(app.client, request).workflow.spec.steps

@@ -62,6 +62,7 @@ def dotenv(variables: Mapping[str, str]) -> bytes:
 
 
 def _decoded(data: bytes) -> str:
+    """Decodes UTF-8 without its BOM, and raises DotenvError for other bytes or CR-only line endings."""
     if b"\r" in data.rstrip() and b"\n" not in data.rstrip():  # it would be read as one line
         raise DotenvError(1, "its lines end with a carriage return alone", "save it with LF or CRLF line endings")
     try:

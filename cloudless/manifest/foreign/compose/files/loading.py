@@ -75,6 +75,7 @@ class _Recorded(Variables[str, str]):
         self._values, self._used = values, used
 
     def __getitem__(self, name: str) -> str:
+        """Returns the variable's value, and records it as used."""
         self._used[name] = self._values[name]
         return self._used[name]
 

@@ -85,6 +85,7 @@ def _headers(directive: Directive, kind: str, lines: list[list[str]], effects: E
 
 
 def _forward_auth(directive: Directive, upstream: str, effects: Effects) -> None:
+    """Adds a Caddy `forward_auth` to the effects as a checker, and refuses unsupported options."""
     uri, copied = "", []
     for option in directive.block:
         if option.name == "uri" and not _PLACEHOLDER.search("".join(option.words)):
@@ -110,6 +111,7 @@ def _upstream(directive: Directive, text: str) -> tuple[str, str, str] | None:
 
 
 def redirect(directive: Directive, words: list[str], router: Router) -> None:
+    """Adds Caddy's `redir` to the router's effects, by default with 302; refuses unknown placeholders."""
     if len(words) not in (1, 2) or any(part not in _URL_PARTS for part in _PLACEHOLDER.findall(words[0])):
         raise directive.refusal()
     to, status = _PLACEHOLDER.sub(lambda found: _URL_PARTS[found[0]], words[0].replace("$", "$$")), "".join(words[1:])

@@ -66,6 +66,7 @@ def split_matcher(directive: Directive) -> tuple[str, list[str]]:
 
 
 def matches_of(matcher: str, named: Mapping[str, Directive]) -> list[Match]:
+    """Returns the alternative matches of a path or named matcher; refuses a name that is not defined."""
     if not matcher.startswith("@"):
         return [_path(matcher)]
     if matcher not in named:
@@ -120,6 +121,7 @@ def _test(test: Directive) -> list[Match]:
 
 
 def _path(pattern: str) -> Match:
+    """Returns an exact match, a prefix match for a trailing `*`, or else a case-insensitive regex."""
     if "*" in pattern[:-1]:
         return where("path", regex="(?i)" + _glob(pattern))
     return Match(None, pattern[:-1] or "/") if pattern.endswith("*") else Match(None, pattern, EXACT)

@@ -29,6 +29,7 @@ _ADDRESS: Final = re.compile(r"(?:(https?)://)?([^:/]*)(?::(80|443))?/?")
 
 
 def routers_of(translation: Translation, services: Mapping[str, Labelled]) -> Iterator[Router]:
+    """Yields the routers of all services' Caddy sites, merged by address, and reports what it skips."""
     sites: dict[str, list[Directive]] = {}  # the blocks of all services for one address are merged
     for block in (found for name, service in services.items() for found in blocks_of(name, service.labels)):
         if not block.words or not block.below:
@@ -97,6 +98,7 @@ class _Site:
         self.at = start.at  # of the directive that is being read
 
     def routers(self, directives: list[Directive], host: Match) -> Iterator[Router]:
+        """Yields a site's routers with falling priorities, or one with an obstacle if it has no handler."""
         handlers = sorted(self._handlers(directives), key=_position)
         count = 0
         for count, router in enumerate(self._walk([handlers], host, self._start.effects), 1):

@@ -60,6 +60,7 @@ def context_of(
 
 
 def config_name(project: Project) -> str:
+    """Returns the name of the project's ProxyConfig: its DNS label, with `-proxy` if that is reserved."""
     name = dns_label(project.name or "proxy")
     return f"{name}-proxy" if name == NO_PROXY else name
 
@@ -154,6 +155,7 @@ def declare(
 
 
 def _entry_point(entry: ProxyEntryPoint) -> dict[str, object]:
+    """Returns the entry point's stated fields as a manifest dictionary."""
     return stated(
         name=entry.name,
         port=entry.port,

@@ -30,6 +30,7 @@ def _quiet(project: Project, source: Reader) -> tuple[Project, Reader]:
 
 
 def _mounts_socket(source: Reader) -> bool:
+    """Returns whether the service mounts a container engine's socket, without reporting problems."""
     mounts = mounts_of(Reader(Translation(""), source.node, "")).values()
     return any(ENGINE_SOCKET.search(mount.source) for mount in mounts)
 

@@ -166,5 +166,6 @@ def _compete(one: Route, other: Route) -> bool:
 
 
 def _order(route: Route) -> tuple[int, bool, int]:
+    """Returns a sort key: path length, exactness, and the number of conditions including the scheme."""
     length, is_exact, conditions = _specificity(route.match)
     return length, is_exact, conditions + bool(route.scheme)

@@ -75,6 +75,7 @@ class Router:
 
 
 def texts_of(settings: Settings) -> dict[str, str]:
+    """Returns the settings' values by key, without their positions."""
     return {key: value for key, (value, _) in settings.items()}
 
 

@@ -111,6 +111,7 @@ def _middlewares(translation: Translation, dynamic: Settings) -> Settings:
 
 
 def _entry_points(proxy: Proxy, static: dict[str, str], plain: set[str]) -> tuple[ProxyEntryPoint, ...]:
+    """Returns the entry points in Traefik's static settings, or a default `http` on port 80."""
     options: dict[str, dict[str, str]] = {}
     for key, value in static.items():
         if found := re.fullmatch(r"entrypoints\.([^.]+)\.(.+)", key):
@@ -122,6 +123,8 @@ def _entry_points(proxy: Proxy, static: dict[str, str], plain: set[str]) -> tupl
 
 
 def _entry_point(proxy: Proxy, name: str, own: dict[str, str], plain: set[str], *, is_default: bool) -> ProxyEntryPoint:
+    """Builds an entry point from its Traefik options and from the port that the proxy publishes."""
+
     def has(section: str) -> bool:
         return any(key.startswith(section) and value not in FALSE for key, value in own.items())
 

@@ -58,6 +58,7 @@ class Options:
         return self.text(key)
 
     def is_on(self, key: str) -> bool:
+        """Returns a boolean option's value, False if it is unset, and raises Refused for other text."""
         if (text := self.text(key).lower()) not in ("true", "t", "1", "false", "f", "0", ""):
             raise Refused(f"{key} is {text[:40]!r}", "write true or false")
         return text in ("true", "t", "1")
@@ -117,6 +118,7 @@ def _apply(translation: Translation, left: Settings, effects: Effects) -> None:
 
 
 def _basic_auth(options: Options, effects: Effects) -> None:
+    """Adds Traefik's `basicauth` to the effects, with its header options; refuses `usersfile`."""
     if "basicauth.usersfile" in options.left:
         raise Refused(f"basicauth.usersfile: {UNPROTECTED}", _REMEDIES["usersfile"])
     users = listed(options.needed("users"))
@@ -128,6 +130,7 @@ def _basic_auth(options: Options, effects: Effects) -> None:
 
 
 def _forward_auth(options: Options, effects: Effects) -> None:
+    """Adds Traefik's `forwardauth` to the effects as a checker; a header regex must be a prefix."""
     copied = listed(options.text("authresponseheaders"))
     if regex := options.text("authresponseheadersregex"):
         if (start := re.fullmatch(r"(?:\(\?i\))?\^([A-Za-z0-9-]+)(\.\*\$?)?", regex)) is None:
@@ -145,6 +148,7 @@ def _forward_auth(options: Options, effects: Effects) -> None:
 
 
 def _headers(options: Options, effects: Effects) -> None:
+    """Adds Traefik's `headers` to the effects: HTTPS redirect, CORS, custom, security and HSTS headers."""
     effects.redirects |= options.is_on("sslredirect")
     cors = {
         "allowOrigins": listed(
@@ -173,6 +177,7 @@ def _headers(options: Options, effects: Effects) -> None:
 
 
 def _redirect_scheme(options: Options, effects: Effects) -> None:
+    """Marks the effects as redirecting to HTTPS, or adds a redirect to another scheme and port."""
     scheme, port, permanent = options.needed("scheme").lower(), options.text("port"), options.is_on("permanent")
     if scheme == "https":  # the port was Traefik's, and is now the ingress node's
         effects.redirects = True
@@ -186,17 +191,20 @@ def _redirect_regex(options: Options, effects: Effects) -> None:
 
 
 def _strip_prefix(options: Options, effects: Effects) -> None:
+    """Adds a rewrite that strips those of the listed prefixes that start with a slash, if any."""
     if prefixes := [prefix for prefix in listed(options.needed("prefixes")) if prefix.startswith("/")]:
         effects.add("rewrite", stripPrefixes=prefixes)
 
 
 def _compress(options: Options, effects: Effects) -> None:
+    """Adds compression to the effects, and refuses a middleware that is switched off."""
     if options.text("").lower() == "false":
         raise Refused("Traefik refuses a middleware that is switched off", "remove it from its routers")
     effects.add("compress", types=listed(options.text("includedcontenttypes")))
 
 
 def _rate_limit(options: Options, effects: Effects) -> None:
+    """Adds a rate limit to the effects, unless its average is zero or unset."""
     average, burst, period = number(options.text("average")), number(options.text("burst")), options.text("period")
     by = _counted_by(options, "client")
     if average:
@@ -221,6 +229,7 @@ def _allow_list(options: Options, effects: Effects) -> None:
 
 
 def _rewrite(options: Options, effects: Effects) -> None:
+    """Adds the rewrite for `addprefix`, `replacepath`, `replacepathregex` or `stripprefixregex`."""
     match options.prefix:
         case "addprefix":
             effects.add("rewrite", addPrefix="/" + options.needed("prefix").removeprefix("/"))

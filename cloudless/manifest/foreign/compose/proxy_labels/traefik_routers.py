@@ -179,6 +179,7 @@ def _warn_of_unused_guards(labels: _Labels, inherited: Collection[str]) -> None:
 
 
 def _why_not_served(layer: str, texts: Mapping[str, str], schemes: Collection[str] | None = None) -> str:
+    """Returns why the ingress cannot serve the Traefik router, or "" if it can."""
     if "rule" not in texts:
         return "it has no rule"
     if (service := texts.get("service", "").lower()).endswith("@internal") and service != "noop@internal":
@@ -192,6 +193,7 @@ def _why_not_served(layer: str, texts: Mapping[str, str], schemes: Collection[st
 
 
 def _router(translation: Translation, name: str, settings: Settings, middlewares: Mapping[str, Settings]) -> Router:
+    """Builds a router from its Traefik settings and middlewares, and reports what is unsupported."""
     (rule, at), texts = settings["rule"], texts_of(settings)
     for key, (value, place) in settings.items():
         if not _ROUTER_KEYS.fullmatch(key) and (key, value) != ("tls.options", "default"):

@@ -90,6 +90,7 @@ def _multiports(text: str) -> Iterator[_Location]:
 
 
 def _build_router(name: str, at: At, location: _Location, service: Labelled) -> Router:
+    """Builds the plain-HTTP router for one nginx-proxy location of a service."""
     host, path, options = location
     match, priority = _path(path)
     effects = Effects(options={"maxBodySize": NGINX_BODY_BYTES})
@@ -125,6 +126,7 @@ def _path(location: str) -> tuple[Match, int]:
 
 
 def _configure_https(router: Router, variables: Mapping[str, str], *, is_certified: bool) -> None:
+    """Enables HTTPS and HSTS on the router, if it has a certificate or nginx-proxy's variables ask."""
     method, hsts = variables.get("HTTPS_METHOD", ""), variables.get("HSTS") or "max-age=31536000"
     if method != "nohttps" and (is_certified or method or variables.get("CERT_NAME")):
         router.secure, router.plain = True, method == "noredirect"

@@ -104,6 +104,7 @@ def note_local_paths(source: Reader, own: Reader, project: Project) -> None:
 
 
 def bind(mounter: Mounter, mount: Mount, project: Project) -> None:
+    """Converts one bind mount by its kind of source, and refuses a container engine's socket."""
     if ENGINE_SOCKET.search(mount.source):
         what = "nodes do not run Docker, so this socket does not exist, and it would give full control of the node"
         remedy = "remove the mount or the service"
@@ -272,6 +273,7 @@ def _name(project: Project, place: _Place) -> str:
 
 
 def volume_name(project: str, identity: str, *, is_file: bool = False) -> str:
+    """Returns the DNS label that names the volume for a project's bound directory or file."""
     unique = f"{project} {identity}{' file' if is_file else ''}"
     return dns_label(f"{project}_{identity}" if project else identity, unique_by=unique, length_max=_NAME_LENGTH_MAX)
 

@@ -172,6 +172,7 @@ class Mounter:
         level: Level = Level.WARNING,
         joint: Joint | None = None,
     ) -> None:
+        """Records a warning about the service's `volumes` in the translation."""
         self.source.translation.warn(
             at, self.source.below("volumes"), message, remedy, reason=reason, level=level, joint=joint
         )

@@ -102,6 +102,7 @@ def note_copy(mounter: Mounter, mount: Mount, project: Project, path: Path, hold
 
 
 def _mount(mounter: Mounter, mount: Mount, home: _Home, name: str) -> None:
+    """Mounts the existing Volume that holds the path, at the subpath where the path lies in it."""
     mounter.volume(name := name.replace(".", "-"), {"persistent": {"name": home.volume, "startEmpty": True}}, mount.at)
     mounter.mount(name, replace(mount, sub_path="/".join(filter(None, (home.below, mount.sub_path)))))
 

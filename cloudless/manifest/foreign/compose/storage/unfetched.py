@@ -67,6 +67,7 @@ def _names_lfs(workstation: Workstation, attributes: Path) -> bool:
 
 
 def _empty_submodules(workstation: Workstation, path: Path) -> Iterator[Path]:
+    """Yields the declared submodules above or below the path that exist but have no files."""
     known = {
         *workstation.submodules,
         *(module for top in (path, *path.parents) for module in _declared(workstation, top)),

@@ -65,6 +65,7 @@ def mounted(
 
 
 def _mount_tmpfs(mounter: Mounter, mount: Mount) -> None:
+    """Adds a memory-backed ephemeral volume with the mount's size and mode, and mounts it."""
     limit = str(max(mount.size_bytes, SIZE_LIMIT_BYTES_MIN)) if mount.size_bytes else None
     kind = {"ephemeral": {"memory": True, "sizeLimit": limit, "mode": octal(mount.mode)}}
     mounter.mount(mounter.volume(f"tmpfs-{digest(mount.target)}", kind, mount.at), mount)
@@ -158,6 +159,7 @@ def _share(project: Project, key: str, options: Reader, kind: str, device: str, 
 
 
 def _write_volume_settings(volume: Writer, definition: Reader, options: Reader, flags: str) -> None:
+    """Writes a volume's size, `x-cloudless` settings and labels, and warns of other mount options."""
     at: At = options.place("size")
     stated = options.word("size") or flags.partition("size=")[2].partition(",")[0]
     if flags and (not flags.startswith("size=") or "," in flags):

@@ -56,6 +56,7 @@ def options_of(provider: Any) -> dict[str, Any]:
 
 
 def _remove(provider: Any, change: Change) -> None:
+    """Deletes the TXT record, and raises ValueError if the provider refuses and it still exists."""
     if not provider.delete_record(None, "TXT", change.name, change.value) and _exists(provider, change):
         raise ValueError("the provider refused it")
 

@@ -46,6 +46,7 @@ def put(certificate: HostCertificate, record: ChallengeRecord) -> HostCertificat
 
 
 def without(certificate: HostCertificate, record: ChallengeRecord) -> HostCertificate:
+    """Returns a copy of the certificate without the TXT records that have this record's value."""
     others = tuple(other for other in certificate.dns_records if other.value != record.value)
     return replace(certificate, dns_records=others)
 

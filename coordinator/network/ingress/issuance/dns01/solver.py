@@ -80,6 +80,7 @@ class DnsSolver:
         return True
 
     def _is_in_use(self, secret: str) -> bool:
+        """Returns whether any host has a published TXT record that uses this provider secret."""
         hosts = self._backend.state.table(HostCertificate).values()
         return any(record.secret == secret and record.validate_at_ms for host in hosts for record in host.dns_records)
 
@@ -98,6 +99,7 @@ class DnsSolver:
         return list(dict.fromkeys(filter(None, (await self._lookup.zone(name), *records.suffixes(domain)))))
 
     async def _change(self, record: ChallengeRecord, *, add: bool) -> None:
+        """Creates or removes the TXT record through the updater process, or raises AcmeFailure."""
         options = self._options(record.secret)
         zone = options.get("zone", "").lower().rstrip(".")
         zones = [zone] if zone in records.suffixes(record.name) else await self._zones(record.name)

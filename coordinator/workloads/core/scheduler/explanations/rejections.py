@@ -200,6 +200,7 @@ class Verdicts:
         return merged
 
     def _capacity_reason(self, verdict: Verdict, rows: Ints) -> str:
+        """Describes a capacity shortage with the most that any of the rows has free; "" for other filters."""
         if verdict.room is None:
             return ""
         return verdict.room.reason(free=int(verdict.free[rows].max()), nodes=len(rows))

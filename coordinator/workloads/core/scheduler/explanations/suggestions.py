@@ -105,6 +105,7 @@ def would_fit_if(
 
 
 def _trials(state: State, record: WorkloadRecord, planner: Planner) -> Iterator[_Trial]:
+    """Yields each candidate change to a node or to the spec, none of which is verified yet."""
     spec = record.spec
     yield from _try_uncordon(planner)
     yield from _try_agent_upgrade(planner)
@@ -139,6 +140,7 @@ def _try_uncordon(planner: Planner) -> Iterator[_Trial]:
 
 
 def _try_agent_upgrade(planner: Planner) -> Iterator[_Trial]:
+    """Yields trials that upgrade the agent of a node that is rejected for its agent's version."""
     for node in islice(_nodes(planner, "agent"), ALTERNATIVES_MAX):
         device = replace(node.device, spec_schema=SPEC_SCHEMA)
         yield _Trial(f"upgrade the agent of {node.id}", node=replace(node, device=device))
@@ -159,6 +161,7 @@ def _listed(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
 
 
 def _try_more_disk_space(planner: Planner) -> Iterator[_Trial]:
+    """Yields trials that give more volume space to a node that is rejected for lack of it."""
     for node in islice(_nodes(planner, SPACE), ALTERNATIVES_MAX):
         terms = replace(node.device.owner or OwnerTerms(accepting=True), volume_bytes=_PLENTY_BYTES)
         change = f"ask the owner of {node.id} to lend more disk space for volumes"
@@ -193,6 +196,7 @@ def _placed(spec: WorkloadSpec, **changes: object) -> WorkloadSpec:
 
 
 def _try_tolerations(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
+    """Yields trials that each tolerate one of the taints that most often block a node alone."""
     placement = spec.placement
 
     def lone_taints() -> Iterator[Taint]:
@@ -213,6 +217,7 @@ def _try_tolerations(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
 
 
 def _try_node_selectors(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
+    """Yields trials that change or drop one label of the node selector, or drop the whole selector."""
     wanted = spec.placement.node_selector
 
     def lone_mismatches() -> Iterator[tuple[str, str | None]]:
@@ -252,6 +257,7 @@ def _elsewhere(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
 
 
 def _relaxed_terms(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
+    """Yields trials that each turn one blocking spread or affinity term into a preference."""
     for field, key, words in (
         ("spread", "spread", "spread over"),
         ("anti_affinity", "antiAffinity", "anti-affinity by"),
@@ -324,6 +330,7 @@ def _other_gpus(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
 
 
 def _try_lower_request(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
+    """Yields trials that lower a request to the most that a node blocked only by it has free."""
     for room in capacity_filters(amounts.fragment_of(spec)):
         rows = planner.verdicts.only(room.name)
         if len(rows):
