@@ -230,6 +230,13 @@ def _require_working(found: Sequence[pb.DomainCheck], start: str) -> None:
         raise FailedPrecondition(f"{start} {failed.message}", reason="DomainFails", remedy=failed.remedy)
 
 
+def _set_by(way: pb.Exposure) -> str:
+    """Returns what set a route's audience, or "-" for a remembered audience, whose origin is not recorded."""
+    if not way.name:
+        return "-"
+    return "domain add" if way.domain else "files"
+
+
 @command("list")
 def list_(
     app: App,
@@ -256,7 +263,7 @@ def list_(
             leads_to(way),
             way.app or "-",
             way.namespace,
-            "files" if way.name and not way.domain else "domain add",
+            _set_by(way),
         )
         for way in found
     ]

@@ -73,7 +73,9 @@ async def delete(user):
 async def test_a_login_outlives_its_app(user, entry):
     await restricted(user, project(web=web("a.example")))
     assert "a.example stops answering, and stays restricted to ada" in await delete(user)
-    assert "nothing (remembered)" in await user.fabric.ctl("domain", "list")
+    row = (await user.fabric.ctl("domain", "list")).splitlines()[1]
+    assert "nothing (remembered)" in row
+    assert row.endswith(" -"), "the fabric does not know whether a command or a file set a remembered audience"
     said = await getattr(user, entry)(project(web=web("a.example")))
     assert (said.is_applied, await exposed(user)) == (True, {"a.example": "ada"}), said.text
     assert "a.example admits only ada" in said.text
