@@ -43,7 +43,6 @@ def apply(fabric: LocalFabric, kind: str, name: str, **spec: Any) -> None:
 until = partial(waiting.until, timeout_s=240, retry=(CloudlessError,))
 
 
-@pytest.mark.soak
 def test_steps_and_notifications_run_under_the_namespaces_rules(fabric: LocalFabric) -> None:
     container = {"name": "main", "image": WEB, "imagePullPolicy": "Never", "ports": [{"containerPort": 8080}]}
     apply(fabric, "Workload", "site", containers=[container], termination={"gracePeriod": "1ms"})

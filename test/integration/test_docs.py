@@ -110,7 +110,7 @@ def squeezed(line):
     return re.sub(r"\d+", "0", " ".join(line.split()))
 
 
-@pytest.mark.parametrize("document", variations([*_TUTORIALS, *_JOBS]))
+@pytest.mark.parametrize("document", variations([*_TUTORIALS, *_JOBS], gate=2))
 def test_documented_commands_run_and_match_their_output(checkout, document):
     found = fences(document)
     blocks = [(kind, body) for kind, body in found if kind.startswith("sh run")]

@@ -204,6 +204,22 @@ def test_one_command_restores_a_destroyed_fabric(world: tuple[Underlay, External
         assert [each["name"] for each in report if each["protection"] != "External"] == ["shop-cache"]
 
 
+def test_a_server_is_set_up_over_ssh_and_runs_a_compose_app_with_a_volume(
+    world: tuple[Underlay, ExternalS3, str], tmp_path: Path
+) -> None:
+    net = world[0]
+    with new_machine(net, "new", tmp_path) as home:
+        home.machine.run("sh", "-ec", SSHD)
+        home.ctl(f"machine init root@{net.address('new')} --dedicated --release release --skip-checks")
+        home.ctl("image import db.tar")
+        db = {"image": "test.local/postgres:15", "environment": ["POSTGRES_PASSWORD=x"], "volumes": [f"data:{DATA}"]}
+        db |= {"healthcheck": {"test": "pg_isready -h 127.0.0.1", "interval": "1s", "retries": 90}}
+        project = {"name": "shop", "services": {"db": db}, "volumes": {"data": {}}}
+        (tmp_path / "files/compose.yaml").write_text(json.dumps(project))
+        home.ctl("compose up -d --wait")
+        assert home.ctl("compose exec -T db psql -U postgres -Atc 'select 42'").stdout == "42\n"
+
+
 @pytest.mark.soak
 def test_over_ssh_it_spares_a_running_original_and_continues_after_interruptions(
     world: tuple[Underlay, ExternalS3, str], tmp_path: Path

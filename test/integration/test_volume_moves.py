@@ -353,7 +353,6 @@ def test_a_default_schedule_protects_a_volume_and_its_check_finds_damage(fabric:
         ctl("delete", "volume", "files", "--wait", *TIMEOUT)
 
 
-@pytest.mark.soak
 def test_after_a_power_cut_the_standby_has_all_that_is_older_than_its_lag(fabric: LocalFabric, tmp_path: Path) -> None:
     lost, before = status(fabric)["node"], transactions(fabric)
     with pgbench(fabric, "--log", f"--log-prefix={tmp_path}/log") as load:
