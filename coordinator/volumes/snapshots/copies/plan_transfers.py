@@ -303,7 +303,8 @@ def _before_stop(state: State, members: Members, deadlines: Deadlines) -> Step |
         for capture in captures
         if capture.status.phase is SnapshotPhase.CAPTURING
     )
-    if why := rules.stop_obstacle(state, members) or next(running, ""):
+    held = rules.stop_obstacle(state, members) or rules.restart_obstacle(state, members, now_ms=deadlines.now_ms)
+    if why := held or next(running, ""):
         return TransferStep.NOTE, why
     stale = deadlines.now_ms - deadlines.since(transfer.phase_since_ms) > ROUND_MS
     if stale and transfer.rounds < ROUNDS_MAX and rules.attached(state, members):

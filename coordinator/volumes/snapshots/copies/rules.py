@@ -9,7 +9,9 @@ from cloudless.coordinator.volumes.core.demand import lacking_bytes
 from cloudless.coordinator.volumes.core.inventory import free_bytes, holders, is_available
 from cloudless.coordinator.volumes.core.transfers import undecided
 from cloudless.coordinator.workloads.core.disruption_budgets import AllowedDisruptions
+from cloudless.coordinator.workloads.core.start_obstacles import missing_configuration
 from cloudless.core.model import Replica, ReplicaPhase
+from cloudless.core.replacing import replace
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, external_location
@@ -90,6 +92,20 @@ def stop_obstacle(state: State, members: Members) -> str:
             return f"minAvailable of workload {name} keeps its replica running"
         if any(key[0] == namespace and _pauses(other, name) for key, other in state.table(PersistentVolume).items()):
             return f"waits for another replica of workload {name} to finish its move"
+    return ""
+
+
+def restart_obstacle(state: State, members: Members, *, now_ms: int) -> str:
+    """Returns why a ready replica of the volumes could not start again once it is stopped; empty if all could.
+
+    Only the API and the planner check this. Apply does not, because it must replay older entries as they were applied.
+    """
+    for replica in attached(state, members):
+        if replica.stopping or replica.status.phase is not ReplicaPhase.READY or not (spec := state.spec_of(replica)):
+            continue
+        record = replace(state.workloads[replica.namespace, replica.workload], spec=spec)
+        if missing := next(missing_configuration(state, record, now_ms=now_ms), None):
+            return f"workload {replica.workload} could not start again: {missing.message}"
     return ""
 
 

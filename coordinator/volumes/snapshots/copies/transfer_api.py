@@ -25,7 +25,6 @@ from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeTransf
 from cloudless.coordinator.volumes.snapshots.copies import mending, rules, starts
 from cloudless.coordinator.volumes.snapshots.copies.targets import TargetRequirements
 from cloudless.core.quick import quick_frozen
-from cloudless.core.replacing import replace
 from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
 from cloudless.errors import Conflict, FailedPrecondition, InvalidArgument, NotFound
@@ -84,16 +83,16 @@ def start_for(state: State, asked: TransferVolumeRequest, *, now_ms: int) -> Sta
         command = starts.failover(
             state, volume, now_ms=now_ms, to_node=to_node, snapshot=asked.snapshot[:254], skip_lease=asked.skip_lease
         )
-        members = [state.table(PersistentVolume)[command.namespace, name] for name in command.volumes]
-        why = (
-            command.obstacle
-            or starts.failover_target(state, members, command.to_node, snapshots=command.snapshots).obstacle
-        )
-        command = replace(command, obstacle=why)
-    if command.obstacle:
+    members = [state.table(PersistentVolume)[command.namespace, name] for name in command.volumes]
+    why = command.obstacle
+    if asked.kind is rules.FAILOVER:
+        why = why or starts.failover_target(state, members, command.to_node, snapshots=command.snapshots).obstacle
+    else:
+        why = why or rules.restart_obstacle(state, members, now_ms=now_ms)
+    if why:
         verb = {rules.MOVE: "move", rules.RESTORE: "be restored", rules.FAILOVER: "fail over"}[asked.kind]
         raise FailedPrecondition(
-            f"volume {asked.name} cannot {verb}: {command.obstacle}",
+            f"volume {asked.name} cannot {verb}: {why}",
             reason="TransferImpossible",
             remedy=f"see `cloudlessctl describe volume {asked.name}` and `cloudlessctl get nodes`",
         )

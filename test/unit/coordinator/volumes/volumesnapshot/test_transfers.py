@@ -14,10 +14,11 @@ from cloudless.coordinator.volumes.persistent.state import DeleteVolume
 from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeTransfer, RecordVolumeTask, TransferStep
 from cloudless.coordinator.volumes.snapshots.copies.transfer_api import Transfers, TransferVolumeRequest, start_for
 from cloudless.coordinator.workloads.budgets.state import DeleteDisruptionBudget, PutDisruptionBudget
+from cloudless.coordinator.workloads.config_maps.state import DeleteConfigMap, PutConfigMap
 from cloudless.coordinator.workloads.core.assignments import assignments_for
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
-from cloudless.core.spec import Metadata, ResourceAmounts
+from cloudless.core.spec import EnvReference, EnvSource, Metadata, ResourceAmounts
 from cloudless.core.storage.volume_tasks import VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import CloudlessError
 from cloudless.resources.disruptionbudget.model import DisruptionBudgetSpec
@@ -108,6 +109,37 @@ def test_replicas_with_ordinals_move_one_at_a_time():
     fabric.drain("a")
     fabric.advance(5_000)
     assert (fabric.places("set"), min(serving)) == (["b"] * 3, 2)
+
+
+@pytest.fixture
+def unrestartable(fabric):
+    """Its replica runs, but the config map that a new one needs is deleted. The result puts that back."""
+    settings = PutConfigMap(Metadata("settings", NAMESPACE))
+    fabric.do(settings)
+    spec = using("data")
+    container = replace(spec.containers[0], env_from=(EnvSource(config_map_ref=EnvReference("settings")),))
+    fabric.put("db", replace(spec, containers=(container,)))
+    fabric.advance(60_000)
+    fabric.snapshot("data", "earlier")
+    fabric.do(DeleteConfigMap(NAMESPACE, "settings"))
+    return settings
+
+
+@pytest.mark.parametrize("asked", [{"kind": MOVE, "to_node": "b"}, {"kind": RESTORE, "snapshot": "earlier"}])
+def test_a_transfer_is_refused_if_the_replica_could_not_start_again(fabric, unrestartable, asked):
+    with pytest.raises(CloudlessError, match=r"workload db could not start again: config map settings"):
+        fabric.ask(name="data", **asked)
+
+
+def test_a_drain_keeps_a_replica_running_until_it_can_start_again(fabric, unrestartable):
+    (replica,) = fabric.ready("db")
+    fabric.drain("a")
+    fabric.advance(20_000)
+    assert fabric.ready("db") == [replica]
+    assert fabric.transfer("data").message.startswith("workload db could not start again: config map settings")
+    fabric.do(unrestartable)
+    fabric.advance(1_000)
+    assert fabric.places("db") == ["b"]
 
 
 def test_a_disruption_budget_holds_the_stop(fabric):
