@@ -167,6 +167,10 @@ def _name_the_others(app: App, request: pb.PutDomainRequest, answer: pb.PutDomai
         app.note(f"warning: still admitted: {', '.join(kept)}; to admit only those that you name, add --replace")
     if not request.anyone and (dropped := [name for name in had if name not in has]):
         app.note(f"note: no longer in the audience: {', '.join(dropped)}")
+        for route in answer.exposures:
+            if admitted := [name for name in _names(route.audience) if name in dropped]:
+                edit = f"cloudlessctl edit ingress {route.name} -n {route.namespace}"
+                app.note(f"warning: {route.address} still admits {', '.join(admitted)}; change that with `{edit}`")
 
 
 def _names(audience: pb.Audience) -> list[str]:

@@ -277,6 +277,17 @@ async def test_a_rollback_does_not_give_restricted_data_to_an_open_service(user)
     assert not user.stored()[0]["shop-files"].volumes
 
 
+async def test_a_path_that_still_admits_a_removed_network_is_named(user):
+    assert (await user.compose_up(project(web=web()))).is_applied
+    await user.fabric.ctl(*ADD, "--network", "10.9.0.0/24")
+    rules = "{rules: [{host: a.example, path: /api, service: web, port: 80}]}"
+    await user.apply(f"{{apiVersion: cloudless.dev/v1, kind: Ingress, metadata: {{name: api}}, spec: {rules}}}")
+    said = await user.fabric.ctl(*ADD, "--network", "10.8.0.0/24", "--replace")
+    assert (await exposed(user))["a.example/api"].startswith("10.9.0.0/24")
+    assert "warning: a.example/api still admits 10.9.0.0/24" in said
+    assert "cloudlessctl edit ingress api -n default" in said
+
+
 async def test_domain_add_changes_only_what_it_is_asked_to(user):
     await restricted(user, project(web=web(), docs={"image": "docs:1"}))
     assert "still admitted: ada; to admit only those that you name" in await user.fabric.ctl(*ADD, "--user", "carol")
