@@ -11,8 +11,16 @@ from cloudless.changes.change import Change, Key, Resource, Stored
 from cloudless.changes.finding import Finding, Level, Reason
 from cloudless.changes.properties import Breach, broken
 from cloudless.core.containers import references
+from cloudless.core.rules.file import path_parts
 from cloudless.core.rules.image import references_of
-from cloudless.core.spec import ConfigMapKeyReference, ConfigMapVolume, SecretKeyReference, SecretVolume
+from cloudless.core.spec import (
+    ConfigMapKeyReference,
+    ConfigMapVolume,
+    SecretKeyReference,
+    SecretVolume,
+    WorkloadSpec,
+    all_containers,
+)
 
 _MISSING: Final = "Missing"
 _REMEDIES: Final = {
@@ -49,7 +57,7 @@ def lacks(get: Callable[[Key], Resource | None], workload: Resource, *, now_ms: 
             yield MissingDependency(key, "WrongAudience", "has other audiences")
         elif 0 < found.expires_at_ms <= now_ms:
             yield MissingDependency(key, "Expired", "has expired")
-        elif not use.optional and (absent := _keys_used(use) - _keys_of(found)):
+        elif not use.optional and (absent := (_keys_used(use) | _keys_mounted(spec, use)) - _keys_of(found)):
             yield MissingDependency(key, "KeyMissing", f"has no key {min(absent)}")
     for volume in (source.persistent.name for source in spec.volumes if source.persistent and source.persistent.name):
         if get(key := ("Volume", namespace, volume)) is None:
@@ -61,6 +69,15 @@ def _keys_used(use: object) -> set[str]:
     if isinstance(use, SecretVolume | ConfigMapVolume):
         return {item.key for item in use.items}
     return {use.key} if isinstance(use, SecretKeyReference | ConfigMapKeyReference) else set()
+
+
+def _keys_mounted(spec: WorkloadSpec, use: object) -> set[str]:
+    """Returns the keys that containers mount by a subPath, if `use` is a volume of all keys of one source."""
+    if not isinstance(use, SecretVolume | ConfigMapVolume) or use.items:
+        return set()
+    volumes = {volume.name for volume in spec.volumes if use is volume.secret or use is volume.config_map}
+    mounts = (mount for container in all_containers(spec) for mount in container.volume_mounts if mount.name in volumes)
+    return {key for mount in mounts for key in path_parts(mount.sub_path)[:1]}
 
 
 def _keys_of(resource: Resource) -> set[str]:

@@ -18,9 +18,10 @@ from cloudless.coordinator.workloads.config_maps.state import DeleteConfigMap, P
 from cloudless.coordinator.workloads.core.assignments import assignments_for
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
-from cloudless.core.spec import EnvReference, EnvSource, Metadata, ResourceAmounts
+from cloudless.core.spec import ConfigMapVolume, EnvReference, EnvSource, Metadata, ResourceAmounts, Volume, VolumeMount
 from cloudless.core.storage.volume_tasks import VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import CloudlessError
+from cloudless.resources.configmap.model import ConfigMapSpec
 from cloudless.resources.disruptionbudget.model import DisruptionBudgetSpec
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.resources.volume.policy import FailoverPolicy, SnapshotPolicy
@@ -129,6 +130,25 @@ def unrestartable(fabric):
 def test_a_transfer_is_refused_if_the_replica_could_not_start_again(fabric, unrestartable, asked):
     with pytest.raises(CloudlessError, match=r"workload db could not start again: config map settings"):
         fabric.ask(name="data", **asked)
+
+
+@pytest.mark.parametrize(
+    ("keys", "optional", "is_refused"), [("y", False, True), ("xy", False, False), ("y", True, False)]
+)
+def test_a_key_that_is_mounted_by_a_sub_path_is_needed_to_start_again(fabric, keys, optional, is_refused):
+    name, spec = Metadata("settings", NAMESPACE), using("data")
+    fabric.do(PutConfigMap(name, ConfigMapSpec({"x": "1"})))
+    files = Volume("files", config_map=ConfigMapVolume("settings", optional=optional))
+    container = replace(spec.containers[0], volume_mounts=(VolumeMount("files", "/etc/x.conf", sub_path="./x"),))
+    fabric.put("db", replace(spec, containers=(container,), volumes=(*spec.volumes, files)))
+    fabric.advance(60_000)
+    fabric.do(PutConfigMap(name, ConfigMapSpec(dict.fromkeys(keys, "2"))))
+    if is_refused:
+        with pytest.raises(CloudlessError, match="could not start again: config map settings has no key x"):
+            fabric.ask(MOVE, "data", to_node="b")
+    else:
+        fabric.ask(MOVE, "data", to_node="b")
+        assert fabric.places("db") == ["b"]
 
 
 def test_a_drain_keeps_a_replica_running_until_it_can_start_again(fabric, unrestartable):
