@@ -51,6 +51,7 @@ class Discovery:
         self._config, self._network, self._credentials = config, network, credentials
         self._methods = config.discovery.methods
         self._socket: UdpSocket | None = None  # for calls, on a node without the overlay
+        self._has_tried_to_bind = False
         sources: dict[str, Source] = {
             choice.LOCALHOST: self._on_localhost,
             choice.MDNS: self._over_mdns,
@@ -74,15 +75,16 @@ class Discovery:
         """Returns the UDP port at which this node takes a coordinator's calls, or 0 for none."""
         if choice.CALLS not in self._methods:
             return 0
+        self._listen()  # the first Hello may ask before `run` has begun
         return self._socket.port if self._socket is not None else self._network.membership.port
 
     async def run(self, session: Session) -> None:
-        """Listens for calls and searches for coordinators and peers until cancelled. Start it, and the overlay, before
-        the session: Hello names the port."""
+        """Listens for calls and searches for coordinators and peers until cancelled. Start the overlay first."""
         overlay = self._network.overlay
         with contextlib.ExitStack() as stack:
-            if choice.CALLS in self._methods and self._config.mesh.listen and not (overlay and overlay.available):
-                self._listen(stack)
+            stack.callback(self._stop_listening)
+            if choice.CALLS in self._methods:
+                self._listen()
             async with asyncio.TaskGroup() as group:
                 if overlay is not None and choice.MDNS in self._methods:
                     membership = self._network.membership
@@ -100,17 +102,25 @@ class Discovery:
         """Returns this device's IP addresses, or its multicast source address if none is found."""
         return addresses(System.here(), bridge=self._config.runtime.bridge) or (multicast_source(),)
 
-    def _listen(self, stack: contextlib.ExitStack) -> None:
-        """Binds the mesh's UDP port to take coordinators' calls, and logs a warning if that fails."""
+    def _listen(self) -> None:
+        """Binds the mesh's UDP port to take coordinators' calls, unless the overlay has it. Tries only once, and logs a
+        warning if that fails."""
+        overlay = self._network.overlay
+        if self._has_tried_to_bind or not self._config.mesh.listen or (overlay and overlay.available):
+            return
+        self._has_tried_to_bind = True
         try:
             socket = self._socket = bind(self._config.mesh.listen)
         except OSError as error:
             log.warning("discovery.failed", method=choice.CALLS, cause=str(error), remedy="check mesh.listen")
             return
-        stack.callback(socket.close)
-        loop = asyncio.get_running_loop()
-        loop.add_reader(socket.fileno(), read_into, socket, self.take_call)
-        stack.callback(loop.remove_reader, socket.fileno())
+        asyncio.get_running_loop().add_reader(socket.fileno(), read_into, socket, self.take_call)
+
+    def _stop_listening(self) -> None:
+        socket, self._socket, self._has_tried_to_bind = self._socket, None, False
+        if socket is not None:
+            asyncio.get_running_loop().remove_reader(socket.fileno())
+            socket.close()
 
     def take_call(self, datagram: bytes, source: Endpoint) -> None:
         """Passes on the address in a coordinator's call, and ignores any other datagram."""

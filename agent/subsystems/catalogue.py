@@ -61,7 +61,6 @@ class Subsystems:
         self.releases: Subsystem[Releases] = declare("upgrades", "upgrades:Releases")
         declare("replica-files", "replica_files:ReplicaFiles", until_used=self._until_replica)
         declare("keep-awake", "keep_awake:KeepAwake")
-        # Before the session, because Hello names the port that these open.
         self._declare_jobs("discovery", lambda: [lambda: node.discovery.run(node.session)])
         self._declare_jobs("recovery", lambda: [node.recovery_server.run])
         self._declare_jobs("offline-boot", lambda: [lambda: node.keeper.run(node.device.refresh)])

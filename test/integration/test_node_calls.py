@@ -1,17 +1,20 @@
 """A real coordinator that has moved calls its nodes, and a handshake tells it from any other server."""
 
 import asyncio
+import json
 import socket
 
 import pytest
 
 from cloudless.api.v1 import session_pb2, session_pb2_grpc
 from cloudless.coordinator.discovery.caller import FILE
+from cloudless.dev.fabric import AgentPlan
 from cloudless.discovery import calls
 from cloudless.discovery.probe import coordinator_at
 from cloudless.identity.channel import open_channel
 from cloudless.testing.coordinator import running_coordinator
-from cloudless.testing.waiting import eventually
+from cloudless.testing.fabric import running_fabric
+from cloudless.testing.waiting import eventually, until
 
 pytestmark = pytest.mark.slow
 
@@ -50,3 +53,17 @@ async def test_a_coordinator_calls_the_source_of_a_nodes_last_session_after_it_m
     file.write_text('{"pi": ["not an address", 1, ""]}')
     async with running_coordinator(tmp_path) as c:
         assert c.coordinator.rpc._backend.left_behind() == {}
+
+
+def test_a_node_without_the_overlay_is_called_after_its_first_session(tmp_path):
+    """Its first Hello must already name the port, although that is sent before its other jobs have begun."""
+    plan = AgentPlan("pi", 1, runtimes=("process",))
+    with running_fabric(tmp_path, tag="clcall", agents=[plan]) as fabric:
+        (saved,) = until(lambda: list(tmp_path.glob(f"*/{FILE}")), what="the node's address to be saved")
+        assert json.loads(saved.read_text())["pi"][1] > 0
+        listeners = ("api", "enroll", "member")
+        moved = {f"listen-{name}": fabric.address(listener=name).replace(".0.1:", ".0.2:") for name in listeners}
+        fabric.kill_coordinator()
+        fabric.start_coordinator(settings=moved)
+        log = fabric.log_file("agent-pi")
+        until(lambda: log.read_text().count('"session.established"') > 1, what="the node to find the coordinator")
