@@ -8,7 +8,7 @@ import re
 import secrets
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from urllib.parse import urlencode
 
 from cloudless.api.v1 import auth_pb2
@@ -30,9 +30,6 @@ from cloudless.coordinator.rpc.services.published_console import console_hosts
 from cloudless.core.replacing import replace
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, Unauthenticated
 from cloudless.resources.ingress.authentication import CALLBACK_PATH
-
-if TYPE_CHECKING:
-    from cloudless.coordinator.rpc.http2.call import ServerCall
 
 LOGIN_MS: Final = 15 * 60_000  # time limit for completing a login
 _DEVICE: Final = "device code"
@@ -164,7 +161,7 @@ class Logins:
         return pb.ExchangeCiTokenResponse(result=result_of(self._backend, token, text))
 
     @contextmanager
-    def _limited(self, context: ServerCall) -> Iterator[Provider]:
+    def _limited(self, context: Any) -> Iterator[Provider]:
         """Yields the provider under the caller's rate limit. Raises FailedPrecondition if none is configured."""
         if self._provider is None:
             raise FailedPrecondition(

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Iterator
 from dataclasses import dataclass, replace
 from itertools import islice
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Any, Final
 from urllib.parse import unquote
 
 import structlog
@@ -41,9 +41,6 @@ from cloudless.identity.channel import CONSISTENCY_METADATA, STALE
 from cloudless.identity.spiffe import COORDINATOR, NODE, USER
 from cloudless.machine import is_own_address, machine_id
 from cloudless.problems.rules.backups import BUCKET, DOWNLOAD
-
-if TYPE_CHECKING:
-    from cloudless.coordinator.rpc.http2.call import ServerCall
 
 # Reasons that mean the coordinator is not a member: it never joined, or the engine does not manage members.
 _LEFT_BEHIND_MAX: Final = 1000
@@ -265,7 +262,7 @@ class Cluster:
             problem=status.problem,
         )
 
-    async def Backup(self, request: pb.BackupRequest, context: ServerCall) -> AsyncIterator[pb.BackupResponse]:
+    async def Backup(self, request: pb.BackupRequest, context: Any) -> AsyncIterator[pb.BackupResponse]:
         """Records an event, and then streams a backup. That write also ensures that the backup contains everything
         acknowledged before the call. A stale request gets the local state, even without a leader, and appears only in
         this process's log output."""

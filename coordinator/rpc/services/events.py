@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import closing
-from typing import TYPE_CHECKING, Final
+from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import types_pb2
@@ -18,9 +18,6 @@ from cloudless.coordinator.rpc.method import READ, Method, Servicer
 from cloudless.coordinator.rpc.records.listing import PAGE_BYTES_MAX
 from cloudless.core.model import Event, Role
 from cloudless.errors import Compacted, InvalidArgument
-
-if TYPE_CHECKING:
-    from cloudless.coordinator.rpc.http2.call import ServerCall
 
 LIMIT_DEFAULT: Final = 500
 LIMIT_MAX: Final = 5000
@@ -48,9 +45,7 @@ class Events(BaseHandlers):
                 newest.append(message)
         return pb.ListEventsResponse(events=reversed(newest), revision=snapshot.index)
 
-    async def WatchEvents(
-        self, request: pb.WatchEventsRequest, context: ServerCall
-    ) -> AsyncIterator[pb.WatchEventsResponse]:
+    async def WatchEvents(self, request: pb.WatchEventsRequest, context: Any) -> AsyncIterator[pb.WatchEventsResponse]:
         """Streams events from now on (index 0), after a list's revision, or after the last event seen (index and
         sequence). A watch can resume on any coordinator. Raises Compacted if later events may have been dropped."""
         if request.from_index < 0:

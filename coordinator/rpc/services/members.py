@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Any, Final
 
 import structlog
 
@@ -28,9 +28,6 @@ from cloudless.coordinator.usage import copies
 from cloudless.core.model import Severity
 from cloudless.errors import PermissionDenied, Unavailable
 
-if TYPE_CHECKING:
-    from cloudless.coordinator.rpc.http2.call import ServerCall
-
 log = structlog.get_logger(__name__)
 
 
@@ -41,7 +38,7 @@ class Members(BaseHandlers):
     """Refuses callers that are not coordinators of this fabric: PermissionDenied (CoordinatorUnknown,
     CoordinatorRemoved). `Observe` and `RelayChannel` use only this process's sessions, so they need no leader."""
 
-    async def FetchIdentity(self, request: pb.FetchIdentityRequest, context: ServerCall) -> pb.FetchIdentityResponse:
+    async def FetchIdentity(self, request: pb.FetchIdentityRequest, context: Any) -> pb.FetchIdentityResponse:
         """Returns the CA's files and the token key. It records an event first, so that the log has every copy of the
         CA."""
         backend = self._backend

@@ -7,7 +7,7 @@ import contextlib
 from collections import Counter as Count
 from collections.abc import Awaitable
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import Any, Final, TypeVar
 
 import structlog
 
@@ -34,9 +34,6 @@ from cloudless.coordinator.volumes.core.tasks import tasks_of
 from cloudless.errors import CloudlessError, NotFound, ResourceExhausted, Unavailable
 from cloudless.identity.spiffe import NODE, SpiffeId
 
-if TYPE_CHECKING:
-    from cloudless.coordinator.rpc.http2.call import ServerCall
-
 log = structlog.get_logger(__name__)
 
 
@@ -61,9 +58,7 @@ class Sessions:
             at_once=backend.config.session.image_transfers_at_once,
         )
 
-    async def Connect(
-        self, stream: GrpcMessageStream[pb.ConnectResponse, pb.ConnectRequest], context: ServerCall
-    ) -> None:
+    async def Connect(self, stream: GrpcMessageStream[pb.ConnectResponse, pb.ConnectRequest], context: Any) -> None:
         """Serves the calling node's session stream until it ends."""
         caller = current().caller
         await self._backend.hub.serve(

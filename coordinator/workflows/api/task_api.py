@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from cloudless.aio import work_pool
 from cloudless.api.v1 import task_pb2 as pb
@@ -31,9 +31,6 @@ from cloudless.workflow.engine.model.run import Failure, Run, Token
 from cloudless.workflow.engine.payloads.masking import Mask, mask_of
 from cloudless.workflow.engine.tokens.sensors import NOT_READY
 from cloudless.workflow.engine.values import json_values
-
-if TYPE_CHECKING:
-    from cloudless.coordinator.rpc.http2.call import ServerCall
 
 LEASE_MS: Final = 30_000
 LEASE_MS_MAX: Final = 7 * 86_400_000
@@ -200,7 +197,7 @@ class WorkerService:
     def __init__(self, backend: Backend) -> None:
         self._engine = engine_of(backend)
 
-    async def PollTasks(self, request: pb.PollTasksRequest, context: ServerCall) -> pb.PollTasksResponse:
+    async def PollTasks(self, request: pb.PollTasksRequest, context: Any) -> pb.PollTasksResponse:
         """Leases tasks of the type to the worker, waiting for some within the request's time and deadline."""
         poll, remaining_s = _parse_poll(request, namespace_or_default(request.namespace)), context.time_remaining()
         wait_s = in_range(request.wait_ms, "wait_ms", WAIT_MS_MAX) / 1000
