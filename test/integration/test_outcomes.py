@@ -254,7 +254,7 @@ async def test_a_batch_of_ingresses_stays_in_the_namespace_that_it_names(user):
 async def test_the_work_of_a_deployment_does_not_grow_with_its_namespace(user, monkeypatch):
     """It counts the records that the coordinator reads or sends."""
     read = []
-    for name in ("rpc.listing.Query.matches", "fsm.changes._resource"):
+    for name in ("rpc.records.listing.Query.matches", "fsm.changes._resource"):
         real = pkgutil.resolve_name(f"cloudless.coordinator.{name}")
         monkeypatch.setattr(f"cloudless.coordinator.{name}", lambda *args, real=real: read.append(1) or real(*args))
     monkeypatch.setattr("cloudless.coordinator.apps.updates.trial_loop.TrialLoop._plan", lambda *_: Plan())
