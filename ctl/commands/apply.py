@@ -49,7 +49,7 @@ class _WithNodes(Terminal):
     changes: Sequence[Any] = ()
 
     def before_writes(self, read: Parsed, options: Options) -> None:
-        """Also applies the node changes that precede the workloads; a dry run checks the user's role for them."""
+        """Runs the usual first steps, then the node changes that precede the workloads. A dry run checks the role."""
         super().before_writes(read, options)
         if options.dry_run and any(change.is_due for change in self.changes):
             nodes.check_role(self.app)
