@@ -91,6 +91,12 @@ def test_an_app_returns_from_before_the_damage_with_its_size_protection_and_rule
         assert "cannot be restored" in fabric.ctl("app", "restore", "shop", ruined["id"], "--yes", check=False).stderr
         assert [each["id"] for each in fabric.get("replicas")] == running
 
+        # Nor is it stopped if it could not start again.
+        fabric.ctl("cordon", "n1")
+        assert "could not start again" in fabric.ctl("app", "restore", "shop", good["id"], "--yes", check=False).stderr
+        assert [each["id"] for each in fabric.get("replicas") if not each.get("stopping")] == running
+        fabric.ctl("uncordon", "n1")
+
         # The snapshot that keeps the present data would share a damaged chunk.
         size = shop.inside(fabric, "head -c 300000 /dev/urandom > /data/photo; sync; cat /data/photo | wc -c")
         fabric.ctl("volume", "snapshot", "shop-data", "--name", "photo")

@@ -148,6 +148,10 @@ def test_the_data_from_before_another_image_can_be_restored(home: Home, way: str
     home.ctl("app", "rollback", way)
     assert home.inside(f"{way}-web", "/bin/busybox cat /data/db") == "damaged"
     assert "before revision 2" in home.ctl("app", "rollback", way, "--restore-data", "--dry-run").stdout
+    home.ctl("cordon", "n1")
+    refused = home.ctl("app", "rollback", way, "--restore-data", "--yes", check=False)
+    home.ctl("uncordon", "n1")
+    assert f"workload {way}-web could not start again" in refused.stderr
     home.ctl("app", "rollback", way, "--restore-data", "--yes")
     assert home.inside(f"{way}-web", "/bin/busybox cat /data/db") == "rows"
 

@@ -22,7 +22,7 @@ def require_return(state: State, namespace: str, names: Collection[str], *, now_
     restart = _Restart(state, frozenset(names), now_ms)
     for name in names:
         record = state.workloads.get((namespace, name))
-        if record is not None and _works(state, record) and (why := restart.obstacle(record)):
+        if record is not None and is_working(state, record) and (why := restart.obstacle(record)):
             raise FailedPrecondition(
                 f"workload/{name} keeps running, because it could not start again: {why}",
                 reason="CannotStart",
@@ -30,7 +30,7 @@ def require_return(state: State, namespace: str, names: Collection[str], *, now_
             )
 
 
-def _works(state: State, record: WorkloadRecord) -> bool:
+def is_working(state: State, record: WorkloadRecord) -> bool:
     """Returns whether the workload has a running generation, and a healthy replica on a ready node."""
     return bool(running_generation(state, record)) and any(
         replica.status.phase is ReplicaPhase.READY and state.is_ready(replica.node_id) and not failing_reason(replica)

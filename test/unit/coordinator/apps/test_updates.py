@@ -35,7 +35,7 @@ from cloudless.errors import FailedPrecondition
 from cloudless.problems.model import Facts
 from cloudless.problems.rules.updates import problems
 from cloudless.resources.app.model import App, AppMember, AppRevision, AppSpec
-from cloudless.resources.app.updates import SETTLE_MS, TIMEOUT_MS, AppUpdatePolicy
+from cloudless.resources.app.updates import SETTLE_MS, TIMEOUT_MS, AppUpdate, AppUpdatePolicy, AppUpdateVolume
 from cloudless.resources.app.updates import AppUpdatePhase as Phase
 from cloudless.resources.ingress.model import IngressRule, IngressSpec
 from cloudless.resources.quota.model import QuotaSpec
@@ -517,6 +517,26 @@ def test_an_update_checks_that_again_before_it_stops_the_app(cause):
     shop.settle()
     assert (shop.ready("db"), shop.last.phase) == ([running], Phase.ABORTED)
     assert cause in shop.last.message
+
+
+def restore_rows(draft, actor):
+    held = (AppUpdateVolume("rows", before="rows.update-1-before"),)
+    starting.begin_restore(draft, AppUpdate(actor=actor, restores="point", volumes=held), cause="a user asked")
+
+
+@pytest.mark.parametrize("begin", [starting.begin_undo, restore_rows])
+@pytest.mark.parametrize("cause", ["secret/login does not exist", "node n1, which has its volumes, does not accept"])
+def test_a_return_to_old_data_is_refused_until_a_workload_that_could_not_start_again_is_stopped(begin, cause):
+    shop = ShopWithPassword()
+    shop.migrate()
+    shop.advance(SETTLE_MS)
+    CANNOT_RESTART[cause](shop)
+    with pytest.raises(FailedPrecondition, match="workload db could not start again"):
+        shop.decide(begin)
+    shop.do(c.StopWorkloads(NAMESPACE, ("db",), "user"))
+    shop.decide(begin)
+    shop.advance(SETTLE_MS)
+    assert shop.read("rows") == "old"
 
 
 def test_an_app_is_neither_applied_nor_deleted_during_its_update():
