@@ -12,7 +12,7 @@ import contextlib
 import os
 import socket
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -90,7 +90,7 @@ async def receive(connection: socket.socket) -> tuple[bytes, State | None]:
         pairs = zip(sent.descriptors.items(), numbers[1:], strict=True)
         descriptors = {name: Kept(kept.settings, number) for (name, kept), number in pairs}
         del numbers[1:]
-        return verb, State(descriptors, sent.residents, sent.paths)
+        return verb, replace(sent, descriptors=descriptors)
     finally:
         for number in numbers:
             os.close(number)

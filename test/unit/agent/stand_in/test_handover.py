@@ -34,6 +34,14 @@ def test_settings_and_state_arrive_unchanged() -> None:
     assert protocol.decode(b'{"of_a_later_release": 1}', State) == State()
 
 
+async def test_every_field_of_the_state_crosses_the_socket() -> None:
+    state = State(paths={"relayed": None}, coordinators=("192.0.2.9:8443",))
+    sender, receiver = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    with sender, receiver:
+        protocol.send_state(sender, state)
+        assert await protocol.receive(receiver) == (protocol.STATE, state)
+
+
 @contextlib.contextmanager
 def agent(config: AgentConfig) -> Iterator[tuple[StandIn, Descriptors]]:
     """Leaving the block is the agent's crash."""
