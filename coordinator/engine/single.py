@@ -117,7 +117,7 @@ class SingleEngine:
         self._held_entries = 0
         self._held_bytes = 0
         self._flushing = False  # a flush is scheduled or in progress
-        self._applying = False
+        self._applying = False  # a slice of applying is scheduled or in progress
         self._pace = SyncPolicy(INLINE_SYNC_S)
         self._idle: asyncio.Event = asyncio.Event()
         self._idle.set()
@@ -310,7 +310,7 @@ class SingleEngine:
 
     def _apply_durable(self) -> None:
         """Applies durable entries in order, in time slices, so that writes to the log continue meanwhile."""
-        self._applying = False
+        self._applying = True
         began = self._seconds()
         while self._durable:
             pending = self._durable.popleft()

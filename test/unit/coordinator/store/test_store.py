@@ -3,6 +3,7 @@
 import asyncio
 import dataclasses
 import threading
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -187,6 +188,18 @@ async def test_applying_yields_to_the_event_loop(monkeypatch, tmp_path):
     assert turns > 100
     assert [r.revision for r in results] == list(range(1, 101))
     task.cancel()
+    await store.close()
+
+
+async def test_groups_that_commit_during_a_backlog_do_not_lengthen_the_slice_of_applying(monkeypatch, disk):
+    monkeypatch.setattr(single, "APPLY_SLICE_S", -1.0)
+    monkeypatch.setattr(single, "GROUP_ENTRIES_MAX", 10)
+    store = await open_store(disk)
+    writes, applied = asyncio.gather(*(put(store, f"n{i}", i) for i in range(100))), []
+    while not writes.done():
+        applied.append(store.snapshot.index)
+        await asyncio.sleep(0)
+    assert max(later - earlier for earlier, later in pairwise(applied)) == 1
     await store.close()
 
 
