@@ -11,7 +11,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from functools import cache, lru_cache
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 LENGTH_MAX: Final = 2048  # characters
 TOKENS_MAX: Final = 400
@@ -125,6 +125,14 @@ def _told(error: RuntimeError) -> str:
     return f"line {found[1]}, column {int(found[2]) + 1}: {found[3][:160]}"
 
 
+class _Bracket(NamedTuple):
+    """Describes a bracket that is still open."""
+
+    closing: str
+    is_macro: bool
+    is_literal_in_macro: bool
+
+
 class _Reader:
     """Scans an expression's tokens and rejects anything whose cost could be more than linear in the workload's size.
 
@@ -142,8 +150,7 @@ class _Reader:
         if len(self._tokens) > TOKENS_MAX:
             raise Unfit(f"it has {len(self._tokens)} tokens; the limit is {TOKENS_MAX}")
         self._macros: list[str] = []  # the variables of the enclosing macros
-        self._open: list[tuple[str, bool]] = []  # (closing bracket, whether it closes a macro)
-        self._literals = 0  # open list and map literals within a macro
+        self._open: list[_Bracket] = []
         self._names: set[str] = set()
         self._references = self._additions = 0
 
@@ -191,21 +198,17 @@ class _Reader:
             self._macros.append(self._after(at))
         if sign == "{" and follows:
             raise Unfit("message construction is not allowed")
-        if sign == "{" or (sign == "[" and not follows):
-            self._literals += bool(self._macros)
-        self._open.append((_OPENS[sign], macro))
+        is_literal = sign != "(" and not follows
+        self._open.append(_Bracket(_OPENS[sign], macro, is_literal and bool(self._macros)))
         if len(self._open) > DEPTH_MAX:
             raise Unfit(f"brackets can be nested at most {DEPTH_MAX} levels deep")
 
     def _closed(self, sign: str) -> None:
         """Pops the matching opening bracket, and raises Unfit if there is none."""
-        if not self._open or self._open[-1][0] != sign:
+        if not self._open or self._open[-1].closing != sign:
             raise Unfit("its brackets do not match")
-        _, macro = self._open.pop()
-        if macro:
+        if self._open.pop().is_macro:
             self._macros.pop()
-        if sign in ("]", "}") and self._literals:
-            self._literals -= 1
 
     def _name(self, at: int, word: str) -> None:
         """Counts a variable reference, and raises Unfit for one that is not allowed at this place."""
@@ -218,7 +221,7 @@ class _Reader:
             self._names.add(word)
         if not self._macros:
             return
-        if self._literals:
+        if any(bracket.is_literal_in_macro for bracket in self._open):
             raise Unfit("a list or map within a macro can hold constants only")
         if word in _LARGE and word not in self._macros:
             raise Unfit(f"{word} cannot be referenced within a macro")
