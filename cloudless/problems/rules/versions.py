@@ -18,7 +18,8 @@ def problems(facts: Facts) -> Iterator[Problem]:
     """Yields problems for a stopped upgrade, release keys, and coordinators' or agents' version skew."""
     upgrade = facts.upgrade.status.upgrade if facts.upgrade is not None else None
     if upgrade is not None and upgrade.stop.reason not in ("", "Cancelled"):
-        cause = f"the upgrade to {upgrade.release} stopped: {upgrade.stop.message.strip().splitlines()[0]}"
+        lines = upgrade.stop.message.strip().splitlines() or [upgrade.stop.reason]
+        cause = f"the upgrade to {upgrade.release} stopped: {lines[0]}"
         step = "see `cloudlessctl upgrade --status`; then upgrade to a fixed release, or use --retry or --cancel"
         yield Problem(Severity.ERROR, "upgrade", "", "UpgradeStopped", cause, step)
     if facts.upgrade is not None:

@@ -17,6 +17,7 @@ from cloudless.api.v1 import (
     service_pb2,
     trigger_pb2,
     types_pb2,
+    upgrade_pb2,
     volume_pb2,
     volumesnapshot_pb2,
 )
@@ -333,3 +334,10 @@ def test_a_channel_whose_heartbeat_fails() -> None:
     channels = [{"metadata": {"name": "alive"}, "heartbeat_failure": "status 500"}, {"metadata": {"name": "ops"}}]
     listed = notification_pb2.ListNotificationChannelsResponse(channels=channels)
     assert found(channels=listed) == {"channel//alive/HeartbeatFailing": "warning"}
+
+
+@pytest.mark.parametrize(("message", "told"), [("it crashed\nthe log", "it crashed"), (" \n", "Unhealthy")])
+def test_a_stopped_upgrade_is_told_by_its_first_line_or_else_its_reason(message: str, told: str) -> None:
+    upgrade = {"release": "0.5", "stop": {"reason": "Unhealthy", "message": message}}
+    (problem,) = find_problems(Facts(NOW_MS, upgrade=upgrade_pb2.GetUpgradeResponse(status={"upgrade": upgrade})))
+    assert problem.cause == f"the upgrade to 0.5 stopped: {told}"
