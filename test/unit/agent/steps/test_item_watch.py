@@ -72,10 +72,13 @@ class Node:
     async def call(self, service, method, request):
         if service == "Artifact":
             return artifact_pb2.UseReplicaArtifactResponse()
+        was_fit = not self.unfit
         await asyncio.sleep(0.01 if request.wait_ms else 0)
         self.results |= {each.id.token: each for each in request.results}
         self.unfit = request.unfit if request.renew else self.unfit
-        items, self.queue = self.queue[: request.limit], self.queue[request.limit :]
+        # As at a coordinator, a poll that was already waiting gets nothing once the replica has reported a shortage.
+        limit = 0 if was_fit and self.unfit else request.limit
+        items, self.queue = self.queue[:limit], self.queue[limit:]
         return pb.ExchangeItemsResponse(items=items)
 
     @contextlib.asynccontextmanager
