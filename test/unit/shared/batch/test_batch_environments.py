@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import functools
 import hashlib
 import http.server
 import json
@@ -31,6 +32,7 @@ from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.host import package_tools
 from cloudless.host.files import opened
 from cloudless.host.python_packages import installation
+from cloudless.host.python_packages.pip_settings import PipSettings
 from cloudless.release import checkout
 from cloudless.testing.package_files import PLACEHOLDER, conda_package, source_distribution, wheel
 from cloudless.testing.waiting import until
@@ -39,13 +41,27 @@ OLD, NEW, TERMUX, PI = "3.11-x86_64-gnu", "3.13-aarch64-gnu", "3.12-aarch64-andr
 WHEELS, CHANNEL = Path("wheels"), Path("channel")
 
 
+@functools.cache
+def pip_settings_with(variables):
+    """Starting pip takes longer than most builds, so it is asked once for each set of its variables."""
+    return PipSettings()
+
+
+def pip_settings():
+    return pip_settings_with(frozenset(item for item in os.environ.items() if item[0].startswith("PIP_")))
+
+
 @pytest.fixture(autouse=True)
-def _project(tmp_path, monkeypatch):
+def _project(tmp_path, tmp_path_factory, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(installation, "PipSettings", pip_settings)
+    # The link keeps pip's variables the same from test to test.
+    (project := tmp_path_factory.getbasetemp() / "batch-project").unlink(missing_ok=True)
+    project.symlink_to(tmp_path)
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     monkeypatch.delenv("UV_CACHE_DIR", raising=False)
     monkeypatch.setenv("PIP_NO_INDEX", "1")
-    monkeypatch.setenv("PIP_FIND_LINKS", f"{tmp_path}/wheels {tmp_path}/absent")
+    monkeypatch.setenv("PIP_FIND_LINKS", f"{project}/wheels {project}/absent")
     Path("work.py").write_text("import tool\n")
     WHEELS.mkdir()
 
