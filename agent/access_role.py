@@ -1,7 +1,5 @@
 """Starts the `access` package when a coordinator makes this node a gateway, or did so before a restart."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import TYPE_CHECKING

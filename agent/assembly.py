@@ -1,13 +1,11 @@
 """Starts and stops one agent in the right order. `subsystems` builds its parts."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
 import random
 from collections.abc import Awaitable, Coroutine
-from typing import Final, TypeVar
+from typing import Final
 
 import structlog
 
@@ -29,7 +27,6 @@ from cloudless.host.files import write_private
 from cloudless.observe import metrics as metrics_server
 
 log = structlog.get_logger(__name__)
-T = TypeVar("T")
 
 LISTEN_FILE: Final = "listen.json"
 
@@ -112,7 +109,7 @@ class Agent:
             await self._node.storage.refresh_metrics()
             await self._node.ingress.refresh_metrics()
 
-    async def _until_stopped(self, work: Coroutine[object, object, T]) -> T:
+    async def _until_stopped[T](self, work: Coroutine[object, object, T]) -> T:
         """Returns the result of `work`. Raises CancelledError if the agent is stopped first."""
         working = asyncio.ensure_future(work)
         stopping = asyncio.ensure_future(self._stopping.wait())

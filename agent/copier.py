@@ -9,8 +9,6 @@ and on failure error (a code of cloudless.errors), message, reason and remedy. I
 standard input. An upload's archive follows that byte; a download's archive goes to standard output.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import json

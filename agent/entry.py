@@ -4,8 +4,6 @@ pipx and uv put this program on the PATH beside cloudlessctl, where it hides the
 agent's packages, and does not know its directories.
 """
 
-from __future__ import annotations
-
 import importlib.util
 import os
 import sys

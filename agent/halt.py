@@ -7,8 +7,6 @@ get their hooks and grace periods, and none counts as failed. Nothing is deleted
 1 something may still run; 2 invalid settings; 4 the agent is running.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

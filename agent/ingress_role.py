@@ -1,7 +1,5 @@
 """Starts the `ingress` package when a coordinator makes this an ingress node, or did so before a restart."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
@@ -126,7 +124,7 @@ class IngressRole:
         wanted = {f"{asked.namespace}/{name}" for name in asked.services}
         return [client for service, client in sleep.last_clients(shown, now_s=time.time()) if service in wanted]
 
-    def access_log(self, asked: AccessLogOpen) -> AsyncGenerator[bytes, None]:
+    def access_log(self, asked: AccessLogOpen) -> AsyncGenerator[bytes]:
         """Returns a generator of the requested lines of this node's ingress access log."""
         from cloudless.agent.ingress import log_reader
 

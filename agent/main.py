@@ -8,8 +8,6 @@ in use; 5 stored data is corrupt; 6 not admitted (the join token is missing or r
 3.
 """
 
-from __future__ import annotations
-
 import os
 
 import cloudless.aio.interrupts  # noqa: F401 (imported for its side effect)

@@ -1,8 +1,6 @@
 """Defines the metrics that several agent modules update. Label cardinality is bounded: no label names a replica or
 node."""
 
-from __future__ import annotations
-
 from prometheus_client import Counter, Gauge, Histogram
 
 from cloudless.agent.core.probes import ProbeKind

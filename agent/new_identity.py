@@ -1,8 +1,6 @@
 """Implements `cloudless-agent new-identity`, which makes this device forget its node, so that it can join as a new
 one."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

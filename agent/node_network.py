@@ -3,8 +3,6 @@
 The proxy serves replicas that have no network namespace. Each part is enabled only if the device supports it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

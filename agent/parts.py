@@ -5,8 +5,6 @@ in the installed release's signed metadata, and is added to the release director
 An installation from source, or of a bundle without parts, lacks nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl
@@ -14,7 +12,7 @@ import sys
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextvars import ContextVar
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 
@@ -29,8 +27,8 @@ from cloudless.release.staging import Download
 
 log = structlog.get_logger(__name__)
 
-Read: TypeAlias = Callable[[pb.ReadReleaseRequest], Awaitable[pb.ReadReleaseResponse]]
-Tell: TypeAlias = Callable[[str, str], None]
+type Read = Callable[[pb.ReadReleaseRequest], Awaitable[pb.ReadReleaseResponse]]
+type Tell = Callable[[str, str], None]
 
 FETCHING: Final = "FetchingPart"
 MISSING: Final = "PartMissing"

@@ -1,7 +1,5 @@
 """Defines the paths that several packages share, and handles paths that may not exist yet."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -10,8 +10,6 @@ net.ipv4.ip_forward unchanged. Persistent volumes are unmounted and kept, unless
 running. On a rootless node it also stops containerd and RootlessKit; run it as the agent's user.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

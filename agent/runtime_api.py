@@ -13,8 +13,6 @@ node would help; `InvalidArgument` when the spec can never start here; `NotFound
 `Unavailable` when the runtime does not respond and the call should be retried.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -149,7 +147,7 @@ class ImageBlob:
     of at most 1 MiB. They are not verified against the digest."""
 
     size_bytes: int
-    read: Callable[[int], AsyncGenerator[bytes, None]]
+    read: Callable[[int], AsyncGenerator[bytes]]
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,8 +4,6 @@ The agent waits indefinitely for a runtime that it has used before, because star
 replicas as gone. A missing runtime that was never used is skipped, and the node's description gives the reason.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable, Sequence

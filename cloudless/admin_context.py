@@ -5,8 +5,6 @@ coordinator does not have to be running. A certificate only proves identity: rol
 fabric's state, and a context issued here changes neither.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import json
@@ -109,7 +107,7 @@ def _read_json(path: Path, kind: type[Any]) -> Any:
     """Returns the file's JSON value, or an empty `kind` if it is unreadable or of another type."""
     try:
         value = json.loads(path.read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return kind()
     return value if isinstance(value, kind) else kind()
 

@@ -3,8 +3,6 @@
 The digest shows the progress of an upgrade between two builds of the same release.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Defines the findings and remedies that `cloudlessctl doctor` and `cloudless-agent doctor` share."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, Protocol

@@ -1,7 +1,5 @@
 """Tells machines apart, to judge whether a backup survives the loss of one."""
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import ipaddress

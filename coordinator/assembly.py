@@ -1,7 +1,5 @@
 """Assembles a coordinator from its components, and stops them in reverse order."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -12,8 +12,6 @@
 Each step is idempotent, so the next start completes a bootstrap that crashed at any point.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

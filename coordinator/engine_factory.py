@@ -1,7 +1,5 @@
 """Maps engine names to functions that open each engine with its dependencies. Only `assembly` uses it."""
 
-from __future__ import annotations
-
 import functools
 import secrets
 from collections.abc import Awaitable, Callable, Mapping

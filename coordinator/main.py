@@ -6,8 +6,6 @@ coordinator was removed from the fabric, or superseded by a recovery. The last l
 step.
 """
 
-from __future__ import annotations
-
 import os
 
 import cloudless.aio.interrupts  # noqa: F401 (for what it does)

@@ -3,8 +3,6 @@
 This module is imported only for a word that is not a current command, and for an error.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple

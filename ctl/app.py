@@ -1,7 +1,5 @@
 """Holds the state of one invocation: settings, output streams, the selected context and its API client."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

@@ -1,7 +1,5 @@
 """Parses `key=value` pairs and quantities, and reads named files. Every error is an InvalidArgument (exit status 2)."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys
@@ -41,7 +39,7 @@ def time_ms(text: str, what: str, *, now_ms: int) -> int:
         now = datetime.fromtimestamp(now_ms / 1000)  # noqa: DTZ006 - a fixed offset would be wrong for another day
         moment = spoken_times.parse(text, now) or datetime.fromisoformat(text.strip())
         return max(1, int(moment.timestamp() * 1000))
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         remedy = "write a duration such as 42m, a time such as 'yesterday 18:00', or 2026-01-31T18:00:00Z"
         raise usage(f"{what}: {text[:80]!r} is not a time", remedy) from None
 

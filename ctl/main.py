@@ -5,8 +5,6 @@ timeout; 130 SIGINT; 129 SIGHUP; 143 SIGTERM. `exec` exits with the remote progr
 (not found) or 126 (not executable).
 """
 
-from __future__ import annotations
-
 import cloudless.aio.interrupts
 import cloudless.ctl.cli.preload  # noqa: F401
 

@@ -1,7 +1,5 @@
 """Generates the command reference as Markdown: `python -m cloudless.ctl.reference`."""
 
-from __future__ import annotations
-
 import html
 import inspect
 from collections.abc import Iterator

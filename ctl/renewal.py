@@ -5,8 +5,6 @@ command has succeeded and the next one retries. The certificate is parsed once; 
 the contexts file.
 """
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final

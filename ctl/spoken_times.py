@@ -1,7 +1,5 @@
 """Parses a past time in everyday words, such as `yesterday 18:00`, `monday 6pm` or `3 days ago`."""
 
-from __future__ import annotations
-
 import re
 from datetime import datetime, time, timedelta
 from typing import Final

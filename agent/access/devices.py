@@ -1,7 +1,5 @@
 """Determines the devices that a gateway admits. The table is saved, for an agent that starts without a coordinator."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -85,6 +83,6 @@ def load(path: Path, *, fabric: str) -> AccessTable | None:
     try:
         table.ParseFromString(unframe(path.read_bytes(), fabric=fabric, version=_VERSION))
         IPv4Network(table.network)
-    except (OSError, Corrupt, DecodeError, ValueError):
+    except OSError, Corrupt, DecodeError, ValueError:
         return None
     return table

@@ -1,7 +1,5 @@
 """Keeps a gateway in sync with its table, the service catalogue and the clock, and reports."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -1,7 +1,5 @@
 """Answers the DNS queries of devices: private hosts, and the services of their own namespaces and apps."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from cloudless.agent.access.devices import Devices

@@ -8,13 +8,11 @@ WireGuard guarantees a packet's source address. Its destination is checked twice
 Connections then get the gateway's address, so other nodes need to know nothing about devices.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 from cloudless.agent.access.devices import Devices
 from cloudless.agent.network import policies, ports
@@ -25,7 +23,7 @@ from cloudless.core.service import CatalogueService
 
 _PARTS: Final = ("arrival", "redirect", "input", "forward", "policies", "source")
 _DNS: Final = "meta l4proto { tcp, udp } th dport 53"
-_Addresses: TypeAlias = Iterable[tuple[CatalogueService, str]]
+type _Addresses = Iterable[tuple[CatalogueService, str]]
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,5 @@
 """Writes a gateway's link, peers and rules to the kernel, in an order that never admits a device without its rules."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from ipaddress import IPv4Network
@@ -50,7 +48,7 @@ class Tunnel:
                     self._admit(devices)
                 self._handshakes_ms, self._polled_s = wireguard.handshakes_ms(self._link), time.monotonic()
             return self._handshakes_ms
-        except (CloudlessError, OSError):
+        except CloudlessError, OSError:
             self.shut()
             raise
 

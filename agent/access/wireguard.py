@@ -3,8 +3,6 @@
 Every function blocks, and raises FailedPrecondition or OSError.
 """
 
-from __future__ import annotations
-
 import errno
 import shutil
 import socket

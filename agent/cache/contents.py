@@ -5,8 +5,6 @@ A space belongs to one namespace of one fabric, so no other finds out what it ho
 check the digest. The methods block, and any thread may call them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os

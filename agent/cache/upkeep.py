@@ -1,7 +1,5 @@
 """Keeps the cache of batches' files within the owner's terms and the disk's free space, also while no batch runs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

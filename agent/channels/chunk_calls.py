@@ -1,7 +1,5 @@
 """Passes a coordinator's `ChunkCall` to the storage process, and returns its answer."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Final
 

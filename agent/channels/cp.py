@@ -5,8 +5,6 @@ the channel. Each side waits until the other has consumed the previous data, so 
 of the copy.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -315,7 +313,7 @@ def _parse_report(stderr: bytes, *, code: int | None = None) -> pb.CopyReport:
             left_out=values["left_out"],
             left_out_count=values["left_out_count"],
         )
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         raise _failure(stderr, code=code) from None
 
 

@@ -1,7 +1,5 @@
 """Serves network diagnostics over a channel: the path to a node, pings, and the network's problems."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

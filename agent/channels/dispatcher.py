@@ -4,11 +4,9 @@ The agent dials each channel itself, alongside its session, so a node needs no o
 ChannelEnd that carries the result, unless the peer disconnected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 from opentelemetry import trace
@@ -24,7 +22,7 @@ from cloudless.observe import tracing
 log = structlog.get_logger(__name__)
 _tracer = trace.get_tracer("cloudless.agent")
 
-SessionStream: TypeAlias = MessageStream[pb.ConnectRequest, pb.ConnectResponse]
+type SessionStream = MessageStream[pb.ConnectRequest, pb.ConnectResponse]
 
 CHANNELS_AT_ONCE: Final = 128
 

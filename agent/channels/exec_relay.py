@@ -1,7 +1,5 @@
 """Relays the input and output of an `exec` between its channel and its process."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import signal

@@ -4,11 +4,8 @@ A channel can end in three ways: the peer disconnected, the stream broke, or the
 reported to the peer.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
-from typing import TypeAlias
 
 from cloudless.aio.flow import WINDOW_BYTES
 from cloudless.aio.streams import MessageStream
@@ -17,7 +14,7 @@ from cloudless.aio.waiting import first_done
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.errors import CloudlessError, Unavailable
 
-Stream: TypeAlias = MessageStream[pb.ChannelRequest, pb.ChannelResponse]
+type Stream = MessageStream[pb.ChannelRequest, pb.ChannelResponse]
 
 
 class PeerDisconnected(Exception):

@@ -4,8 +4,6 @@ The coordinator sends the request over a channel, after it has authorized the ot
 flow-controlled, so a slow receiver occupies only its own slot.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from typing import Final

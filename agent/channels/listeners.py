@@ -1,7 +1,5 @@
 """Reads the TCP ports on which a replica listens, from /proc."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

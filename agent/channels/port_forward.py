@@ -4,8 +4,6 @@ Each side closes its own direction (`data_end`), like a TCP half-close. Nothing 
 only after the other has accepted the previous data.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

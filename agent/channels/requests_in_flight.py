@@ -1,11 +1,9 @@
 """Averages the ingress proxy's requests in flight over an interval, for autoscalers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from cloudless.agent.channels.stats import INTERVAL_MS_MAX
 from cloudless.api.v1 import session_pb2 as pb
@@ -13,7 +11,7 @@ from cloudless.errors import Unavailable
 
 _READINGS: Final = 10
 
-InFlight: TypeAlias = Callable[[], Awaitable[Mapping[tuple[str, str], int]]]  # by namespace and service
+type InFlight = Callable[[], Awaitable[Mapping[tuple[str, str], int]]]  # by namespace and service
 
 
 async def averaged(read: InFlight, *, interval_ms: int) -> pb.RequestsInFlight:

@@ -6,8 +6,6 @@ Sending waits for the transport, which provides back-pressure: a slow reader slo
 output, and nothing is buffered here.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -92,8 +90,8 @@ class ChannelServer:
     sleep: NodeSleep | None = None
     volumes: VolumeCopies | None = None
     admit_round: volume_rounds.Admit | None = None
-    access_log: Callable[[pb.AccessLogOpen], AsyncGenerator[bytes, None]] | None = None
-    item_output: Callable[[Assignment, pb.ItemOutputOpen], AsyncGenerator[bytes, None]] | None = None
+    access_log: Callable[[pb.AccessLogOpen], AsyncGenerator[bytes]] | None = None
+    item_output: Callable[[Assignment, pb.ItemOutputOpen], AsyncGenerator[bytes]] | None = None
     last_clients: Callable[[TrafficOpen], Awaitable[list[RecentClient]]] | None = None
     ingress_findings: Callable[[], list[Diagnosis]] = list
     receive_release: Callable[[pb.ReleaseOpen, Stream], Awaitable[None]] | None = None
@@ -422,7 +420,7 @@ async def _receive_chunks(stream: Stream) -> AsyncIterator[bytes]:
                 raise InvalidArgument("unexpected frame: expected archive data", reason="UnexpectedFrame")
 
 
-async def _send_log(chunks: AsyncGenerator[bytes, None], stream: Stream) -> None:
+async def _send_log(chunks: AsyncGenerator[bytes], stream: Stream) -> None:
     async with contextlib.aclosing(chunks):
         async for data in chunks:
             await send(stream, pb.ChannelRequest(log=pb.LogChunk(data=data)))

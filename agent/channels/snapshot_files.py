@@ -1,7 +1,5 @@
 """Serves a listing or a path of a snapshot over a channel. A process of its own does the reading."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final

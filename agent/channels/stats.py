@@ -1,7 +1,5 @@
 """Measures the resource usage of containers from two readings of their counters, and lists their image volumes."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Collection, Sequence

@@ -3,8 +3,6 @@
 Nothing is written to disk.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator, Mapping
@@ -113,11 +111,11 @@ class UsageSamples:
                 try:
                     async with asyncio.timeout(_READ_TIMEOUT_S):
                         found[key] = await self.runtime.stats(*key)
-                except (FailedPrecondition, NotFound):
+                except FailedPrecondition, NotFound:
                     del found[key]
                 except TimeoutError:
                     return  # the runtime hangs; the node is still measured
-                except (CloudlessError, OSError):
+                except CloudlessError, OSError:
                     continue
 
         await asyncio.gather(*(work() for _ in range(min(len(found), _AT_ONCE))))

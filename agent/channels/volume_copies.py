@@ -1,7 +1,5 @@
 """Serves the channels that import into a volume, mirror a directory into one, or read a path of the node for that."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import Callable

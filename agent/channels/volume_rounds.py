@@ -1,12 +1,10 @@
 """Carries the stream between the two nodes of a volume's round through a coordinator, to and from a worker's socket."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from cloudless.agent.channels import port_forward
 from cloudless.agent.channels.frames import PeerDisconnected, Stream, StreamBroken, send
@@ -15,9 +13,9 @@ from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.errors import CloudlessError, Unavailable
 
-Relay: TypeAlias = Callable[[], MessageStream[pb.ReachVolumeCopyRequest, pb.ReachVolumeCopyResponse]]
-Admit: TypeAlias = Callable[[str, int, socket.socket], Awaitable[None]]
-_End: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+type Relay = Callable[[], MessageStream[pb.ReachVolumeCopyRequest, pb.ReachVolumeCopyResponse]]
+type Admit = Callable[[str, int, socket.socket], Awaitable[None]]
+type _End = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 _CONNECT_S: Final = 25.0
 _LAST_BYTES_S: Final = 2.0

@@ -4,8 +4,6 @@ A part comes from the directory of the signed release if that has it, and otherw
 node. Exits with status 1 and the cause if a role lacks a part. Other parts are left to the agent, with a warning.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

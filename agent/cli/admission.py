@@ -5,8 +5,6 @@
 Exits with status 3 and prints the cause if it cannot.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -5,8 +5,6 @@ It changes nothing, and works without a running agent or a reachable coordinator
 Exit codes: 0 no problems (warnings do not count); 1 a problem; 2 usage error or invalid settings.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import ctypes

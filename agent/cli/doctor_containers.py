@@ -3,8 +3,6 @@
 Run as a program, it prints the features that a rootless node has inside its namespaces.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """Implements the check of `cloudless-agent doctor` that sends an empty batch to Loki and to the OTLP collector."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator

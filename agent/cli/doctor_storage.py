@@ -1,7 +1,5 @@
 """Implements the checks of `cloudless-agent doctor` that concern the object store."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

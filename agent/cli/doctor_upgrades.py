@@ -1,7 +1,5 @@
 """Implements the checks of `cloudless-agent doctor` that concern upgrades through the fabric."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 
@@ -18,7 +16,7 @@ def upgrade_findings(config: AgentConfig) -> Iterator[Diagnosis]:
     """Yields the diagnoses of the agent's upgrade status, or a warning if that cannot be read."""
     try:
         allowed = terms_file.read_terms(config.owner, terms_file.terms_file(config)).allow_upgrades
-    except (InvalidArgument, OSError):
+    except InvalidArgument, OSError:
         allowed = False
     as_service = {**os.environ, "STATE_DIRECTORY": str(Installation.of_service(os.environ).state / AGENT)}
     try:

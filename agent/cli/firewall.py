@@ -6,8 +6,6 @@ Each line has a firewall, the ports that it blocks, and the command that opens t
 status 1 if the rules cannot be read.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Sequence
 
@@ -34,7 +32,7 @@ def main(rules: Sequence[str]) -> int:
     try:
         widest_first = sorted(routes(System.here()), key=lambda route: route[1].prefixlen)
         sys.stdout.writelines(blocking(rulesets.read(), widest_first[0][0], rules))
-    except (CloudlessError, OSError, IndexError):
+    except CloudlessError, OSError, IndexError:
         return 1
     return 0
 

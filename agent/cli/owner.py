@@ -6,8 +6,6 @@ Exit codes: 0 success; 1 failure (a file cannot be written; for `show`, the term
 value.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import dataclasses

@@ -1,7 +1,5 @@
 """Formats `cloudless-agent owner status`: what runs on the device, for whom, and what it has contributed."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Reads what the agent has last recorded about its subsystems."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec
@@ -13,5 +11,5 @@ def reasons(data_dir: Path) -> dict[str, str]:
     """Returns the reason for each subsystem that is off, by the name of its feature."""
     try:
         return msgspec.json.decode((data_dir / SUBSYSTEMS_FILE).read_bytes(), type=dict[str, str])
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return {}

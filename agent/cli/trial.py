@@ -3,8 +3,6 @@
 It is for a node without root and without containers. The runtimes work in a temporary directory, beside the agent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

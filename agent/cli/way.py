@@ -6,8 +6,6 @@ With a switch it prints nothing, and exits with status 1 unless the node runs co
 sandbox.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Computes exponential backoff delays. The caller supplies the randomness."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Updates one container's tracked state from observations: starts, exits, restart policy and adoption."""
 
-from __future__ import annotations
-
 from dataclasses import fields
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Holds processes to a CPU share without a cgroup, by letting them run for only a part of each period."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -3,8 +3,6 @@
 The coordinator frees a GPU early if its holder was deleted while the node was away, or failed and is still terminating.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -4,8 +4,6 @@ A container is *starting* until its first result counts, *healthy* after any suc
 failures in a row. Each interval runs from the end of one check, or from the container's start, to the next check.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

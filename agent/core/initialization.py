@@ -6,8 +6,6 @@ sidecar that restarts later delays no other container. Initialization is repeate
 was lost, because its results may be gone. Sidecars stop last, in reverse order.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.agent.core.containers import COMPLETED

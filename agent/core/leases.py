@@ -12,8 +12,6 @@ restart:
 - A lease that fences a volume must never be extended. Without a running hardware clock, it ends with the boot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import Final

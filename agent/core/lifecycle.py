@@ -7,8 +7,6 @@ A restart returns to Starting; a lost sandbox (after a reboot) returns to Prepar
 (not placed) and Lost (the node is gone).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.core.model import ReplicaPhase as P

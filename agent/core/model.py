@@ -4,11 +4,9 @@ Events are named in the past tense, effects as imperatives. Times named `*_at_ms
 The wall clock is used only for reporting and to compute how long a run lasted.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from cloudless.agent.core.probes import ContainerProbes, ProbeKind
 from cloudless.agent.runtime_api import ContainerView, SandboxView
@@ -269,7 +267,7 @@ class TimerFired:
     pass
 
 
-Event: TypeAlias = (
+Event = (
     AssignmentChanged
     | Unassigned
     | Evicted
@@ -401,7 +399,7 @@ class AnnounceProbeFailure:
     detail: str
 
 
-Operation: TypeAlias = EnsureSandbox | StartContainer | StopContainer | RemoveSandbox
-Check: TypeAlias = RunProbe | RunPreStop
-Announcement: TypeAlias = AnnouncePhase | AnnounceEnd | AnnouncePreStop | AnnounceProbeFailure
-Effect: TypeAlias = Observe | Operation | Check | ReportStatus | ReportGone | SaveFacts | Announcement
+type Operation = EnsureSandbox | StartContainer | StopContainer | RemoveSandbox
+type Check = RunProbe | RunPreStop
+type Announcement = AnnouncePhase | AnnounceEnd | AnnouncePreStop | AnnounceProbeFailure
+type Effect = Observe | Operation | Check | ReportStatus | ReportGone | SaveFacts | Announcement

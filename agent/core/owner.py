@@ -1,7 +1,5 @@
 """Evaluates the owner's terms against the device's current conditions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from enum import StrEnum

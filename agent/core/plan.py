@@ -1,10 +1,7 @@
 """Decides whether to start, adopt, stop or remove each replica that is assigned to, known to or found on the node."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from cloudless.core.model import Assignment
 
@@ -52,7 +49,7 @@ class LeaveAlone:
     replica_id: str
 
 
-Decision: TypeAlias = Start | Adopt | Update | Stop | RemoveUnknown | LeaveAlone
+type Decision = Start | Adopt | Update | Stop | RemoveUnknown | LeaveAlone
 
 
 def plan(

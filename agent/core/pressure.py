@@ -7,14 +7,10 @@ most twice within the sum of both times. The battery level is not noisy, so its 
 and mains power clears it immediately.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import Final, TypeVar
-
-Key = TypeVar("Key")
+from typing import Final
 
 SETTLE_MS: Final = 3_000
 RELEASE_MS: Final = 30_000
@@ -186,7 +182,7 @@ def victim(candidates: Iterable[Candidate]) -> Candidate | None:
     )
 
 
-def culprit(used: Mapping[Key, int], *, lost: int, least: int) -> Key | None:
+def culprit[Key](used: Mapping[Key, int], *, lost: int, least: int) -> Key | None:
     """Returns the item of a batch that has caused a shortage, or None if something else has.
 
     `used` is what each running item holds, and `lost` by how much the free amount has fallen since the oldest started.

@@ -6,8 +6,6 @@ readiness only gates traffic. A Docker health check takes the place of the readi
 kind runs at a time. The supervisor runs each check once and feeds the result back.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final

@@ -1,7 +1,5 @@
 """Applies an event to a replica's state. `replica` decides the next action."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.agent.core import backoff, containers, initialization, probes

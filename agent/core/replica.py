@@ -17,8 +17,6 @@ therefore harmless: the next resync gives the same result. Invariants:
 - An evicted replica keeps its sandbox until the coordinator removes it, unless the node needs the space.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 from typing import Final

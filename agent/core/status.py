@@ -1,7 +1,5 @@
 """Derives a replica's status report from its state."""
 
-from __future__ import annotations
-
 from cloudless.agent.core import initialization, probes
 from cloudless.agent.core.containers import CRASH_LOOP, instability
 from cloudless.agent.core.health_checks import UNHEALTHY

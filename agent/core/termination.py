@@ -5,8 +5,6 @@ The start of the termination and the end of the hook are journaled, so a restart
 time. A hook interrupted by that restart runs again. A failed hook is reported and delays nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -5,8 +5,6 @@ has two rules: a replica with an older epoch does not run (`stale`), and a repli
 an older epoch has stopped (`older_writer`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from typing import Final

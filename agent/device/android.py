@@ -4,8 +4,6 @@ Android's SELinux policy denies /proc/net, /sys/class/net and netlink's list of 
 read here (private/domain.te), and SIOCGIFCONF (`unpriv_sock_ioctls`). Termux:API does not tell which network is in use.
 """
 
-from __future__ import annotations
-
 import array
 import fcntl
 import shutil
@@ -41,7 +39,7 @@ def time_zone(system: System) -> zoneinfo.ZoneInfo | None:
     """Returns the zone of Android's settings, which the C library of Termux does not know. Blocks."""
     try:
         return zoneinfo.ZoneInfo(_property(system, "persist.sys.timezone"))
-    except (KeyError, ValueError, OSError):
+    except KeyError, ValueError, OSError:
         return None
 
 

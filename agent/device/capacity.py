@@ -1,7 +1,5 @@
 """Computes the CPU, memory, storage and processes available to the fabric, minus the owner's reservation."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

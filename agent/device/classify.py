@@ -1,7 +1,5 @@
 """Classifies the device as phone, laptop, desktop, server, gateway or vps. The first matching indicator decides."""
 
-from __future__ import annotations
-
 import re
 
 from cloudless.agent.device import power

@@ -1,7 +1,5 @@
 """Reads the current power and link conditions once for all callers."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

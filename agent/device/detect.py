@@ -1,7 +1,5 @@
 """Combines the results of the other modules into a DeviceInfo."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys
@@ -30,7 +28,7 @@ def _versions() -> str:
     python = "Python {}.{}.{}".format(*sys.version_info)
     try:
         return ", ".join(filter(None, (python, os.confstr("CS_GNU_LIBC_VERSION"))))
-    except (AttributeError, ValueError, OSError):  # another C library
+    except AttributeError, ValueError, OSError:  # another C library
         return python
 
 

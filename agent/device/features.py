@@ -1,7 +1,5 @@
 """Detects the kernel features that scheduling depends on, and the reason for each one that is missing."""
 
-from __future__ import annotations
-
 from cloudless.agent.device.system import System
 from cloudless.core.model import Feature
 from cloudless.core.rules.security import PRIVILEGED_FEATURE

@@ -1,7 +1,5 @@
 """Describes the node's CDI devices. CDI files state no model or memory, so those come from the vendor's driver."""
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import re

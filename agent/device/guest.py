@@ -1,7 +1,5 @@
 """Finds what the owner of a Mac or a Windows PC should know about a Linux guest that was set up by hand."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.agent.device import classify, power

@@ -1,7 +1,5 @@
 """Reads how close the device is to being too hot (Documentation/ABI/testing/sysfs-class-thermal)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Reads the reports that the program on a Mac or a Windows PC writes into its Linux guest (`host_report_file`)."""
 
-from __future__ import annotations
-
 import zoneinfo
 from datetime import timedelta, timezone, tzinfo
 from pathlib import Path
@@ -31,7 +29,7 @@ class HostReport(msgspec.Struct, rename="camel", frozen=True):
         """Returns the host's time zone, or else its UTC offset as a zone, or None."""
         try:
             return zoneinfo.ZoneInfo(self.time_zone) if self.time_zone else self._offset()
-        except (KeyError, ValueError, OSError):
+        except KeyError, ValueError, OSError:
             return self._offset()
 
     def _offset(self) -> tzinfo | None:
@@ -44,7 +42,7 @@ def read(path: Path) -> HostReport | None:
     try:
         with path.open("rb") as file:
             return msgspec.json.decode(file.read(_SIZE_MAX), type=HostReport)
-    except (OSError, ValueError, RecursionError):
+    except OSError, ValueError, RecursionError:
         return None
 
 

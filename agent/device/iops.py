@@ -4,8 +4,6 @@ It uses 4 KiB writes with O_DIRECT, or with fdatasync where the file system reje
 resembles the load of a database or the agent's journal, and distinguishes an SD card from an SSD in 0.1 s.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import mmap

@@ -1,7 +1,5 @@
 """Detects the device's addresses, its uplink, and whether the uplink is metered."""
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import shutil
@@ -146,6 +144,6 @@ def is_metered_in_networkmanager(interface: str) -> bool:
             timeout=2,
             check=False,
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return False
     return done.stdout.startswith("yes")

@@ -1,7 +1,5 @@
 """Detects the power source (Documentation/ABI/testing/sysfs-class-power)."""
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -101,7 +99,7 @@ def ask_termux(program: str) -> Power | None:
     """Returns the battery as Android reports it, or None without a usable answer within TERMUX_TIMEOUT_S."""
     try:
         status = json.loads(_output(program))
-    except (OSError, subprocess.TimeoutExpired, ValueError):
+    except OSError, subprocess.TimeoutExpired, ValueError:
         return None
     if not isinstance(status, dict):
         return None

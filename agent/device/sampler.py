@@ -1,7 +1,5 @@
 """Samples the device's current resource usage for heartbeats."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Wraps the device's files and a few system calls, so that tests can substitute a fake device."""
 
-from __future__ import annotations
-
 import os
 import platform
 import socket
@@ -102,5 +100,5 @@ def _usable_cpus() -> int:
     """Returns the number of CPUs that this process may run on, or else that of all CPUs."""
     try:
         return len(os.sched_getaffinity(0))
-    except (AttributeError, OSError):  # the system lacks the call, or denies it
+    except AttributeError, OSError:  # the system lacks the call, or denies it
         return os.cpu_count() or 1

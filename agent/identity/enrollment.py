@@ -1,7 +1,5 @@
 """Loads the node's credentials from the data directory, or enrolls with a join token."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -3,8 +3,6 @@
 Renewal happens early, because the device or its coordinator may be off for part of each day.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -116,7 +114,7 @@ async def renewed(
     certificate has expired and cannot open one. Raises the coordinator's error."""
     try:
         chain_pem, expires_at_ms, entrances = await ask(csr_der)
-    except (Unauthenticated, Unavailable):
+    except Unauthenticated, Unavailable:
         if now_ms < credentials.expires_at_ms:
             raise
         return await readmission.ask(credentials, csr_der)

@@ -4,8 +4,6 @@ A connected agent learns of each step from its heartbeats' acknowledgements. A d
 certificate may have expired or missed a rotation. Only the coordinator's clock counts for that.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Final

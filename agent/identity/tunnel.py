@@ -5,8 +5,6 @@ speaks gRPC to a socket in its private directory, and this module adds the TLS. 
 replaces the comparison with the clock by `Credentials.predates`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Gets an image or module before the rollout that needs it, exactly as a replica's start would."""
 
-from __future__ import annotations
-
 from typing import Protocol, runtime_checkable
 
 from cloudless.agent.images.pulls import Tell

@@ -1,7 +1,5 @@
 """Streams an image archive to a temporary file for the runtime. The file never fills the disk and is always deleted."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import tempfile

@@ -4,8 +4,6 @@ An image has the interpreter, its standard library, its packages, the shared lib
 node's CA certificates. The same installation always gives the same digest.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import hashlib

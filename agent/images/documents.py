@@ -3,8 +3,6 @@
 The input is untrusted and is read with limits.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re
@@ -54,7 +52,7 @@ def parse_document(data: bytes) -> Mapping[str, Any]:
     """Parses a JSON object. Raises BadDocument."""
     try:
         document = json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise BadDocument("a document is not JSON") from None
     if not isinstance(document, dict):
         raise BadDocument("a document is not a JSON object")

@@ -1,9 +1,7 @@
 """Finds the images that no replica uses and that must not be pruned, because no registry could bring them back."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Protocol, TypeAlias, runtime_checkable
+from typing import Protocol, runtime_checkable
 
 import structlog
 
@@ -13,7 +11,7 @@ from cloudless.errors import CloudlessError
 
 log = structlog.get_logger(__name__)
 
-AskHeld: TypeAlias = Callable[[Sequence[str]], Awaitable[Sequence[str]]]
+type AskHeld = Callable[[Sequence[str]], Awaitable[Sequence[str]]]
 
 
 @runtime_checkable

@@ -1,7 +1,5 @@
 """Fetches an import that this node has missed from the nodes that have it. The coordinator says what a tag means."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -4,8 +4,6 @@ The coordinator finds a node that has the blob and relays the data. The data is 
 digest. A node that sends other data is reported to the coordinator and is not asked for that blob again for a while.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random
@@ -13,7 +11,7 @@ import time
 from collections import OrderedDict
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
 from dataclasses import KW_ONLY, dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 from prometheus_client import Counter
@@ -32,7 +30,7 @@ from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
 log = structlog.get_logger(__name__)
 ALTERED = Counter("cloudless_image_altered_blobs_total", "Blobs from other nodes that did not match their digest.")
 
-Stream: TypeAlias = MessageStream[pb.FetchBlobRequest, pb.FetchBlobResponse]
+type Stream = MessageStream[pb.FetchBlobRequest, pb.FetchBlobResponse]
 
 NO_NEIGHBOUR: Final = "NoNeighbour"
 BUSY: Final = "NeighboursBusy"
@@ -117,7 +115,7 @@ class Transfer:
         self._failed: set[str] = set()  # nodes that disconnected or were too slow
         self._altered_by = ""  # a node that sent wrong data, to be reported
 
-    async def pieces(self, offset: int) -> AsyncGenerator[bytes, None]:
+    async def pieces(self, offset: int) -> AsyncGenerator[bytes]:
         """Yields the bytes from `offset`, in chunks of at most 1 MiB. Raises FailedPrecondition: `NoNeighbour`, or
         `DigestMismatch` for an oversized document. Call `refuse` after `DigestMismatch`, and if the digest turns out
         wrong."""
@@ -222,7 +220,7 @@ class Transfer:
             altered_by=self._altered_by,
         )
 
-    async def _received(self, stream: Stream, pace: ThroughputMonitor) -> AsyncGenerator[bytes, None]:
+    async def _received(self, stream: Stream, pace: ThroughputMonitor) -> AsyncGenerator[bytes]:
         """Yields the data to its end. Raises Unavailable if the stream breaks or is too slow."""
         async with _acknowledging(stream) as took:
             while True:

@@ -4,8 +4,6 @@ A pinned digest that is cached needs no registry. An imported image is never pin
 share no digest, and importing one again is meant to replace it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """Finds out whether an image has this node's platform, without pulling it."""
 
-from __future__ import annotations
-
 from typing import Protocol, runtime_checkable
 
 from cloudless.agent.images.documents import BadDocument, Platform, parse_config, parse_document, parse_manifest

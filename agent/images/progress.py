@@ -1,7 +1,5 @@
 """Tracks and formats the progress of a pull. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 from typing import Final

@@ -4,8 +4,6 @@
 and the status says so. `IfNotPresent` pulls only a missing image. `Never` does not pull.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import time

@@ -6,14 +6,12 @@ from 1 s to 30 s for all replicas. After a failure that a retry alone does not f
 new replica asks or the credentials change. A pull requested by a user skips the delay.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 from prometheus_client import Counter, Histogram
@@ -67,8 +65,8 @@ FIRST_REPORT_S: Final = 1.0
 NEXT_REPORT_S: Final = 5.0
 REPORT_INTERVAL_S_MAX: Final = 30.0
 
-Tell: TypeAlias = Callable[[str, str], None]  # reason (CamelCase), message
-Pull: TypeAlias = Callable[[Reference, Progress], Awaitable[Image]]
+type Tell = Callable[[str, str], None]  # reason (CamelCase), message
+type Pull = Callable[[Reference, Progress], Awaitable[Image]]
 
 
 @dataclass(slots=True)

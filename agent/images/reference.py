@@ -1,7 +1,5 @@
 """Parses image references. Pure."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Final

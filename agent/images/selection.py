@@ -1,7 +1,5 @@
 """Selects the manifest of an image index that matches this device's platform. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 

@@ -8,8 +8,6 @@ Unlike cosign, this module checks the name that a signature was made for. Otherw
 could substitute one signed image for another that is signed with the same key.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import json
@@ -149,5 +147,5 @@ def _base64(text: object, bytes_max: int) -> bytes:
         raise BadDocument("a signature is missing, or too long")
     try:
         return base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise BadDocument("a signature is not base64") from None

@@ -1,7 +1,5 @@
 """Detects a blob source that is too slow, so that another source can be tried. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 WINDOW_S: Final = 60.0

@@ -4,12 +4,10 @@ An imported image comes only from other nodes. Otherwise only a registry resolve
 come from any source, unless the registry responds and denies it to the caller; that denial is final.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from dataclasses import KW_ONLY, dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 from cloudless.agent.images.peers import NO_NEIGHBOUR, Neighbours, Transfer
 from cloudless.agent.images.progress import MIRROR, NEIGHBOUR, REGISTRY, Progress
@@ -19,7 +17,6 @@ from cloudless.agent.images.registries.settings import Host
 from cloudless.agent.images.registries.transport import UNAVAILABLE
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
 
-T = TypeVar("T")
 _OTHER_NODES: Final = None
 # Registry failures after which other sources are tried: it is unreachable or slow, or sent the wrong data.
 _NO_ANSWER: Final = (UNAVAILABLE, MISMATCH)
@@ -58,7 +55,7 @@ class Sources:
     def route(self, reference: Reference, digest: str, *, size: int, progress: Progress) -> LayerSources:
         return LayerSources(self._registry, self._neighbours, reference, digest, size=size, progress=progress)
 
-    async def _either(
+    async def _either[T](
         self,
         reference: Reference,
         digest: str,
@@ -138,7 +135,7 @@ class LayerSources:
             return NEIGHBOUR
         return MIRROR if host.mirrors else REGISTRY
 
-    def pieces(self, offset: int) -> AsyncGenerator[bytes, None]:
+    def pieces(self, offset: int) -> AsyncGenerator[bytes]:
         """Yields the bytes from `offset` from the current source, in chunks of at most 1 MiB."""
         host = self._steps[0]
         if host is _OTHER_NODES:

@@ -1,7 +1,5 @@
 """Finds the platform whose images this machine runs. Nothing is emulated."""
 
-from __future__ import annotations
-
 import platform as host
 
 from cloudless.agent.images.documents import Platform

@@ -4,8 +4,6 @@ Valid signatures are cached, so a node can verify the image again while its regi
 arrive with the signed assignment. Every start is verified again; an earlier result is never reused.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Sequence
 from typing import Final, Protocol
@@ -138,7 +136,7 @@ class SignatureVerifier:
             try:
                 data = await self._registry.read(host, reference, what, accept=INDEX, limit=DOCUMENT_BYTES_MAX)
                 listed = parse_document(data).get("manifests")
-            except (CloudlessError, BadDocument):
+            except CloudlessError, BadDocument:
                 continue  # a registry without the referrers API uses the tag
             if isinstance(listed, list):
                 return any(

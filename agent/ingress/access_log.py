@@ -5,8 +5,6 @@ A slow or full disk therefore never delays a request. While no agent runs, the p
 drops the rest. HAProxy could not share a file with its successor, because it clears O_APPEND.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

@@ -1,7 +1,5 @@
 """Describes the bucket of a route. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from cloudless.agent.storage.ingress_link import NO_DOMAIN

@@ -1,7 +1,5 @@
 """Connects routes to buckets, which the node's own S3 gateway serves on loopback. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Set
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Finds the servers of the checkers of forward authentication. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 

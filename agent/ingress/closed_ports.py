@@ -1,7 +1,5 @@
 """Finds the ports of an ingress node that clients cannot use: another program has them, or a firewall blocks them."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -1,7 +1,5 @@
 """Decides which devices may use a route of the gateway's proxy. Pure."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from cloudless.resources.ingress.authentication import CALLBACK_PATH, LOGOUT_PATH

@@ -3,8 +3,6 @@
 A scale-up may reload the proxy. If the requests in the replaced process did not count, the autoscaler would undo it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

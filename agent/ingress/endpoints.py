@@ -1,8 +1,6 @@
 """Selects the replicas that a route's requests go to, with the readiness, weights and locality of a virtual IP.
 Pure."""
 
-from __future__ import annotations
-
 import dataclasses
 import itertools
 from collections import Counter

@@ -1,7 +1,5 @@
 """Resolves the proxy's listening addresses and its public addresses."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads the lines of one ingress from the access log, for `cloudlessctl logs`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -20,7 +18,7 @@ _POLL_INTERVAL_S: Final = 0.2
 _TAIL_LINES_MAX: Final = 100_000
 
 
-async def read(directory: Path, asked: AccessLogOpen) -> AsyncGenerator[bytes, None]:
+async def read(directory: Path, asked: AccessLogOpen) -> AsyncGenerator[bytes]:
     """Yields the ingress's whole lines, each with a timestamp as in the logs of containers."""
     own = re.escape(f"{asked.namespace}:{asked.ingress}:".encode())
     pattern = re.compile(rb"^(\S{23})\S* (\S+ %s.*\n)" % own, re.MULTILINE)

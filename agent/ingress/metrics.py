@@ -1,8 +1,6 @@
 """Collects metrics by route from HAProxy's counters. Each process has its own counters, so their increases are added
 here."""
 
-from __future__ import annotations
-
 from collections import Counter as Tally
 from collections import defaultdict
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Keeps a node's proxy in sync with its route table and the service catalogue, restarts it, and reports."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools
@@ -219,7 +217,7 @@ class IngressNode:
                     self._force_reload = True
                     if not self._failure[0]:  # otherwise a retry is already due
                         self._needs_load.set()
-            except (CloudlessError, OSError):  # the proxy has exited, or is being replaced
+            except CloudlessError, OSError:  # the proxy has exited, or is being replaced
                 await asyncio.sleep(_RETRY_DELAY_S_MIN)
                 self._needs_steering.set()
                 continue

@@ -1,7 +1,5 @@
 """Decides which entries of an htpasswd list the proxy checks, and how. Pure."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections import Counter

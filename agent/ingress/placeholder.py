@@ -3,8 +3,6 @@
 Without it, a redirect would lead to a refused handshake. Serving plain HTTP instead would expose passwords.
 """
 
-from __future__ import annotations
-
 import contextlib
 from dataclasses import replace
 from datetime import UTC, datetime

@@ -4,8 +4,6 @@ A private route arrives with an allow list that has only its LANs, so every othe
 addresses. Only a gateway can trust them: it drops such packets unless they come from the tunnel.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from ipaddress import IPv4Network, ip_network

@@ -5,8 +5,6 @@ ports or inherits them from the previous generation, reads its files, and drops 
 then stops accepting, and exits when its last connection closes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -159,7 +157,7 @@ async def adopt(directory: Path) -> Generation | None:
     """Returns the generation that accepts requests with this configuration, or None. Raises TimeoutError."""
     try:
         found = re.search(r"^Pid: (\d+)", await ask(directory, ["show info"]), re.MULTILINE)
-    except (ConnectionError, FileNotFoundError):
+    except ConnectionError, FileNotFoundError:
         return None
     return Generation(directory, int(found[1])) if found else None
 
@@ -211,7 +209,7 @@ class Predecessor:
             async with self._turn, asyncio.timeout(_TIMEOUT_S):
                 self._writer.write(f"{command}\n".encode())
                 return (await self._reader.readuntil(b"\n> ")).decode(errors="replace")
-        except (asyncio.IncompleteReadError, asyncio.LimitOverrunError):
+        except asyncio.IncompleteReadError, asyncio.LimitOverrunError:
             raise ConnectionResetError("HAProxy does not respond") from None
 
     def close(self) -> None:

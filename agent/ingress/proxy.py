@@ -1,7 +1,5 @@
 """Updates HAProxy: its routes by a reload, and their endpoints by runtime commands."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

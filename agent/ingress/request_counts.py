@@ -1,7 +1,5 @@
 """Counts the requests to each endpoint of a service, from HAProxy's counters, for the usage history. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ A route with an option that cannot be honoured stays in its place and answers 50
 would go to a route with a shorter path, which may be unprotected.
 """
 
-from __future__ import annotations
-
 import functools
 import hashlib
 import re

@@ -1,7 +1,5 @@
 """Builds the runtime commands that update a backend's servers to a set of endpoints. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 

@@ -1,7 +1,5 @@
 """Writes users' text, networks and regular expressions in HAProxy's syntax. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Final

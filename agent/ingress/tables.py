@@ -5,8 +5,6 @@ after a reboot, routes serve plain HTTP (503 if they have a password) until a co
 node keeps a sealed copy (`agent.offline`).
 """
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 from typing import Final

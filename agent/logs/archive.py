@@ -1,7 +1,5 @@
 """Sends replica output to the coordinators' log archive, while they ask for it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final

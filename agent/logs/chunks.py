@@ -1,7 +1,5 @@
 """Defines the unit in which replica output leaves the node: consecutive lines of one container."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final, NamedTuple

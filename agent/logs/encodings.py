@@ -1,7 +1,5 @@
 """Encodes the request bodies of Loki's push API and of OTLP/HTTP."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

@@ -9,8 +9,6 @@ written while it is down get the log's last modification time.
 `reader` builds on these functions. They do blocking reads in bounded chunks; call them in a thread.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 from bisect import bisect_right
@@ -44,7 +42,7 @@ def read_base(path: Path) -> int | None:
     """Returns the offset of this file's first byte in the whole log; None if it was not recorded."""
     try:
         return int(base_of(path).read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

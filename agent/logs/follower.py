@@ -4,8 +4,6 @@ Without an outbox, nothing is read or written. A checkpoint first makes the unde
 the positions. After a crash, the lines since the last checkpoint are read and delivered again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

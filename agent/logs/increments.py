@@ -1,8 +1,6 @@
 """Reads what a container has written since a position, as chunks. All functions block; call them in a thread, and not
 during a rotation."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

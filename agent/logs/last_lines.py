@@ -3,8 +3,6 @@
 Nothing is journaled: a restarted agent finds the same failures in the replicas' status, and reports them again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """Masks a replica's output before it leaves the node. The files on the node stay as they are."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from cloudless.core.model import Assignment

@@ -4,8 +4,6 @@ Chunks wait in memory. Only those that are undelivered at a checkpoint, or excee
 directory, compressed. Beyond the size limit, the oldest are dropped.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -15,7 +13,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 import structlog
@@ -37,7 +35,7 @@ _BLOCK_BYTES: Final = 4096
 _FILE: Final = re.compile(r"(\d{12})-(\d+)-(\d+)")  # number, cost, lines
 
 
-Send: TypeAlias = Callable[[Sequence[LogChunk]], Awaitable[None]]
+type Send = Callable[[Sequence[LogChunk]], Awaitable[None]]
 """Returns once the destination has stored the batch, in bounded time. After InvalidArgument the batch is dropped; after
 any other error the same batch is sent again."""
 

@@ -1,7 +1,5 @@
 """Pushes replica output to Loki and to an OTLP collector. Only the agent's own settings name these addresses."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import re

@@ -1,7 +1,5 @@
 """Reads one container's log from its tail or a given time, up to the end or following new output."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -70,7 +68,7 @@ class LogReader:
             segment.close()
         self._segments.clear()
 
-    async def chunks(self, *, follow: bool, finished: Callable[[], bool]) -> AsyncGenerator[bytes, None]:
+    async def chunks(self, *, follow: bool, finished: Callable[[], bool]) -> AsyncGenerator[bytes]:
         """Yields batches of whole lines, in order; the last line may lack its newline. With `follow`, continues until
         `finished` and everything is read. A slow consumer slows the reader, never the container. Raises
         FailedPrecondition if there is no previous run."""

@@ -1,7 +1,5 @@
 """Preserves container logs across runs: marks where each run starts, and saves the logs before a replica is removed."""
 
-from __future__ import annotations
-
 import asyncio
 
 from cloudless.agent.logs import masking, retention, run_index

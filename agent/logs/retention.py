@@ -3,8 +3,6 @@
 Retention is limited by size and age; the oldest logs are deleted first. All functions block; call them in a thread.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import threading
@@ -159,5 +157,5 @@ def _about(folder: Path) -> RetainedLog | None:
             int(values["kept_at_ms"]),
             tuple(values.get("redact", ())),
         )
-    except (OSError, ValueError, LookupError, TypeError):
+    except OSError, ValueError, LookupError, TypeError:
         return None

@@ -5,8 +5,6 @@ continues until nothing is left, which reduces that window to a few microseconds
 which would then fill the disk. So the copy is bounded, and of a flood only the end is kept.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import BinaryIO, Final

@@ -4,8 +4,6 @@ The sidecar `<log>.runs` holds (attempt, log size at its start) pairs and is rot
 call them in a thread.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import struct

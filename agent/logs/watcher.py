@@ -4,8 +4,6 @@ On Linux, inotify reports changes, so an idle node costs nothing and a busy one 
 logs together. Elsewhere, sizes are polled once per second.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Iterable

@@ -4,17 +4,15 @@ The search starts at an offset derived from the replica id. A recreated replica 
 and a freed address is not immediately reused for the next replica.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Mapping
 from collections.abc import Container as Collection
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
-from typing import Final, TypeAlias
+from typing import Final
 
 from cloudless.errors import InvalidArgument, ResourceExhausted, Unavailable
 
-ServerFor: TypeAlias = Callable[[IPv4Address], str]  # the DNS server for a replica's address; empty: none
+type ServerFor = Callable[[IPv4Address], str]  # the DNS server for a replica's address; empty: none
 
 _RESERVED = 2  # the network itself and the gateway
 _PREFIX_MIN, _PREFIX_MAX = 8, 29

@@ -1,7 +1,5 @@
 """Describes a replica on the node's bridge. An agent passes these records to its stand-in."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from ipaddress import IPv4Address
 from pathlib import Path

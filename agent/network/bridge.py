@@ -7,8 +7,6 @@ The existing state is authoritative: a restarted agent passes in the replicas th
 rest.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -19,7 +17,6 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network, ip_address, ip_interface, ip_network
 from pathlib import Path
-from typing import TypeVar
 
 import structlog
 from prometheus_client import Gauge, Histogram
@@ -44,7 +41,6 @@ from cloudless.core.spec import Egress
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument
 from cloudless.host.files import opened
 
-T = TypeVar("T")
 log = structlog.get_logger(__name__)
 SETUP_SECONDS = Histogram(
     "cloudless_network_setup_seconds",
@@ -292,7 +288,7 @@ class ReplicaNetworks:
         finally:
             unwatch()
 
-    async def _run(self, work: Callable[..., T], *arguments: object) -> T:
+    async def _run[T](self, work: Callable[..., T], *arguments: object) -> T:
         """Runs the blocking function in the network thread pool."""
         return await asyncio.get_running_loop().run_in_executor(self._threads, work, *arguments)
 

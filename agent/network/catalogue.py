@@ -3,8 +3,6 @@
 The last version received from the coordinators is stored on disk, for use while none is reachable.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Evicts the replicas that nothing can reach at their address, so that their replacements get a usable one."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from ipaddress import IPv4Address

@@ -1,7 +1,5 @@
 """Counts the egress denials of replicas, and reports each denied destination once."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Mapping

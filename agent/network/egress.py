@@ -8,8 +8,6 @@ rule that allows a name, a set holds the addresses that the workload's replicas 
 The kernel records denied connections in a set that `denied` reads.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import subprocess
@@ -17,7 +15,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from ipaddress import IPv4Address, ip_address, ip_network
 from types import MappingProxyType
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from cloudless.agent.network import ports
 from cloudless.agent.network.kernel import nft
@@ -25,7 +23,7 @@ from cloudless.agent.network.kernel.families import IPV4, Family
 from cloudless.agent.network.kernel.tables import Table, script
 from cloudless.core.spec import Egress, EgressRule, Protocol
 
-Denial: TypeAlias = tuple[str, str, str, int]  # replica's IPv4 address, destination, tcp or udp, port
+type Denial = tuple[str, str, str, int]  # replica's IPv4 address, destination, tcp or udp, port
 
 # the timeout counts from each entry's last attempt
 _NOTED: Final = "flags dynamic,timeout; size 4096; timeout 1h; counter"
@@ -96,7 +94,7 @@ def named(bridge: str, wanted: Iterable[str], families: Iterable[Family] = (IPV4
             for item in _nft_list("table", family.name, table_name(bridge)):
                 if "set" in item and item["set"]["name"].startswith(_HOST):
                     found[item["set"]["name"]].update(str(ip_address(text)) for text in item["set"].get("elem", ()))
-        except (subprocess.SubprocessError, ValueError, LookupError, TypeError):
+        except subprocess.SubprocessError, ValueError, LookupError, TypeError:
             continue
     return {host: frozenset(found[_set_of(host)]) for host in wanted if found.get(_set_of(host))}
 

@@ -4,8 +4,6 @@ These settings are machine-wide. The agent enables them, because replicas could 
 never disables them, because other software may depend on them by then.
 """
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 from typing import Final

@@ -15,8 +15,6 @@ connection between nodes, so stale information on one node grants no access.
 Established connections survive any change. Traffic from the host to its own replicas is not filtered.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import defaultdict

@@ -10,8 +10,6 @@ serves is rejected immediately. Between replicas on one bridge, the host port ta
 replies are translated back.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Network

@@ -6,8 +6,6 @@ multithreaded process cannot enter a user namespace, so external programs create
 namespaces that they own.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import errno
@@ -18,12 +16,10 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Literal, TypeVar
+from typing import Literal
 
 from cloudless.host import linux
 from cloudless.host.files import opened
-
-T = TypeVar("T")
 
 _CLONE_NEWNET = 0x40000000
 _CLONE_FLAGS = {"net": _CLONE_NEWNET, "ipc": 0x08000000, "uts": 0x04000000}
@@ -73,7 +69,7 @@ def exists(path: Path) -> bool:
         return False
 
 
-def inside(path: Path, work: Callable[[], T]) -> T:
+def inside[T](path: Path, work: Callable[[], T]) -> T:
     """Runs `work` in a thread of its own inside the namespace. Raises OSError, and the errors of `work`."""
 
     def enter() -> T:
@@ -118,7 +114,7 @@ def _running(*command: str) -> Iterator[int]:
             process.stdin.close()
 
 
-def _in_thread(work: Callable[[], T]) -> T:
+def _in_thread[T](work: Callable[[], T]) -> T:
     """Runs the work on a new, temporary thread, and returns its result."""
     with ThreadPoolExecutor(1, "network-namespace") as thread:
         return thread.submit(work).result()

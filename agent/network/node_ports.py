@@ -4,8 +4,6 @@ As with host ports, a bound socket that never listens holds each port. A program
 and a later program finds it in use. While no replica is ready, this socket makes the kernel refuse connections.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import functools

@@ -5,14 +5,12 @@ passive: when a client's connection stays unanswered for a while, the node probe
 fails the probe gets no new connections until it recovers, and pending connections move to another endpoint.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass
 from ipaddress import IPv4Network
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 from prometheus_client import Gauge
@@ -21,7 +19,7 @@ from cloudless.agent.network.kernel import conntrack
 from cloudless.aio.backoff import exponential_delay
 from cloudless.core.overlay.embedded import Embedding
 
-Target: TypeAlias = tuple[str, int]  # address and port
+type Target = tuple[str, int]  # address and port
 
 log = structlog.get_logger(__name__)
 SILENT = Gauge("cloudless_services_silent_endpoints", "Service endpoints that do not respond to this node.")
@@ -131,8 +129,8 @@ async def _answers(target: Target) -> bool:
         async with asyncio.timeout(_PROBE_TIMEOUT_S):
             _, writer = await asyncio.open_connection(*target)
         writer.transport.abort()
-    except (ConnectionRefusedError, ConnectionResetError):
+    except ConnectionRefusedError, ConnectionResetError:
         return True
-    except (OSError, TimeoutError):
+    except OSError, TimeoutError:
         return False
     return True

@@ -8,8 +8,6 @@ The node's replicas are matched by id, which the catalog has before they start. 
 blocked in each direction that a policy of its namespace restricts.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -11,8 +11,6 @@ The socket is bound and never listens. It marks the port as in use, also for ano
 the kernel refuse connections while no replica serves.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Collection, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Applies an agent's host port table (`ports`) to the kernel, and deletes the UDP flows that it makes stale."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from collections.abc import Awaitable, Callable

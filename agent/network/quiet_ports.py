@@ -3,8 +3,6 @@
 The replica's node sees only addresses and ports. So they come from source ports that Linux does not choose by itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

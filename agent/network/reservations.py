@@ -5,8 +5,6 @@ on 127.0.0.53, libvirt's and LXD's on their bridges. They keep those addresses, 
 after a restart. So that port is reserved on the loopback address alone, and forwarding skips their addresses.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Collection, Iterator

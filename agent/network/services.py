@@ -4,8 +4,6 @@ All three follow the node's copy of the service catalog, combined with local sta
 ready gets no new connections, even while no coordinator is reachable.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -5,8 +5,6 @@ bucket (tc-tbf(8)). Excess traffic is queued briefly and then dropped, as on a s
 limited.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 import shutil

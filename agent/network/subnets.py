@@ -4,8 +4,6 @@ One object combines the coordinators' allocation with local use. The overlay (`a
 networks read it and report the subnets that they use.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from ipaddress import IPv4Address, IPv4Network

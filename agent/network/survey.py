@@ -1,7 +1,5 @@
 """Reads the networks that this host uses apart from the fabric: its links, routes, routers and name servers."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable, Iterator
 from ipaddress import IPv4Address, IPv4Interface

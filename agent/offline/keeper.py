@@ -1,13 +1,11 @@
 """Keeps the sealed store equal to what the coordinators would give this node, and answers from it while they cannot."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 import structlog
 
@@ -24,7 +22,6 @@ from cloudless.errors import CloudlessError, Corrupt, NotFound
 if TYPE_CHECKING:
     from cloudless.agent.offline.store import SealedStore
 
-T = TypeVar("T")
 log = structlog.get_logger(__name__)
 
 _INGRESS: Final = "ingress"
@@ -287,7 +284,7 @@ class Keeper:
             log.warning("offline.not_sealed", cause=cause)
         self._failure = cause
 
-    async def _call(self, work: Callable[..., T], *arguments: object) -> T:
+    async def _call[T](self, work: Callable[..., T], *arguments: object) -> T:
         """Runs `work` to completion in a thread, under the store's lock."""
         async with self._lock:
             return await run_to_completion(asyncio.to_thread(work, *arguments))

@@ -4,8 +4,6 @@ The entries are not sealed one by one, because `systemd-creds` takes at most 1 M
 with AES-256-GCM, and bound to its name and to the fabric.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os

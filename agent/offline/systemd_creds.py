@@ -1,7 +1,5 @@
 """Seals a key to this machine with systemd-creds(1)."""
 
-from __future__ import annotations
-
 import errno
 import os
 import subprocess

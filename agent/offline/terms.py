@@ -1,7 +1,5 @@
 """Decides from the owner's terms whether this node keeps secrets for an offline boot."""
 
-from __future__ import annotations
-
 from cloudless.agent.core.owner import Terms
 from cloudless.agent.offline import systemd_creds
 from cloudless.agent.paths import JOINED_FILE

@@ -3,8 +3,6 @@
 The device exists only while it is open. The kernel removes it and its routes once the agent and its stand-in exit.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl
@@ -110,7 +108,7 @@ class Tun:
         for _ in range(most):
             try:
                 yield os.read(self._file, self._mtu)
-            except (BlockingIOError, InterruptedError):
+            except BlockingIOError, InterruptedError:
                 return
 
     def write(self, packet: bytes) -> None:

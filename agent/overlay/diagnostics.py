@@ -1,7 +1,5 @@
 """Collects overlay diagnostics on a node: tests paths, queries servers and reads kernel state."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Opens sessions to peers: selects the paths to try, their order, and when to retry."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

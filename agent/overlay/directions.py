@@ -1,7 +1,5 @@
 """Asks peers for the coordinators' addresses, and answers them, inside the mesh's authenticated sessions."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from typing import Final

@@ -4,8 +4,6 @@ aioquic and the fast path take turns on the same QUIC connections, in one thread
 the fast path's traffic; `Channel.push` updates the fast path with aioquic's changes.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import socket

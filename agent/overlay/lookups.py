@@ -1,15 +1,13 @@
 """Asks the coordinators for peers that a partial map lacks, and defers the work that needs them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
-Key: TypeAlias = str | int  # a node id, or a block of addresses (`routing.block_of`)
+type Key = str | int  # a node id, or a block of addresses (`routing.block_of`)
 # Calls back once the firewall knows the new peers' addresses. Until then it would drop their first packets.
-WhenAdmitted: TypeAlias = Callable[[Callable[[], None]], None]
+type WhenAdmitted = Callable[[Callable[[], None]], None]
 
 TIMEOUT_S: Final = 3.0
 KEYS_MAX: Final = 256  # of each type, so that a replica that scans addresses cannot keep peers out

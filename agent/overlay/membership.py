@@ -3,8 +3,6 @@
 Both are stored on disk, so a device that restarts while no coordinator is reachable still finds its peers.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Sequence
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address

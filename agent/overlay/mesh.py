@@ -5,8 +5,6 @@ must present a certificate for its registered key, and may send only from its ow
 time is `time.monotonic()`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

@@ -1,7 +1,5 @@
 """Opens and reads the mesh's UDP port. A node without the overlay takes a coordinator's calls there too."""
 
-from __future__ import annotations
-
 import errno
 import socket as sockets
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Defines the metrics of the overlay network."""
 
-from __future__ import annotations
-
 from prometheus_client import Counter, Gauge, Histogram
 
 from cloudless.core.overlay.paths import Kind, Nat

@@ -4,8 +4,6 @@ Relays are used when there is no direct path to a peer. Coordinators act as STUN
 relays.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,7 +1,5 @@
 """Follows the host's own networks, so that the fabric never takes their addresses, and reports what that costs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable, Iterator, Sequence

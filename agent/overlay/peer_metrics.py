@@ -1,7 +1,5 @@
 """Periodically exports metrics on the mesh's peers: counts by path type, and round-trip times."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Collection

@@ -1,7 +1,5 @@
 """Holds the mesh's state for each peer: sessions, connection attempts and queued packets."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """Maps addresses to peers, and authenticates a peer's certificate against the member list."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from cryptography import x509
@@ -75,7 +73,7 @@ class PeerTable:
         ""."""
         try:
             who = read_certificate(certificates[0].public_bytes(Encoding.PEM)).spiffe_id
-        except (CloudlessError, IndexError):
+        except CloudlessError, IndexError:
             return ""
         is_node = who.kind == NODE and who.trust_domain == self.who.trust_domain
         return who.name if is_node and who.name not in self.neighbours else ""

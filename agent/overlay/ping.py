@@ -1,7 +1,5 @@
 """Measures the round-trip time to a peer with a datagram that the other agent echoes immediately."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

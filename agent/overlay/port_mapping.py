@@ -3,8 +3,6 @@
 Many home routers grant one. Peers can then reach the node directly, whatever the type of its NAT.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -7,8 +7,6 @@ Both ends of a connection see one fixed address (`PEER`). The layer below choose
 change its address no matter which side opened the connection.
 """
 
-from __future__ import annotations
-
 import ssl
 import time
 from collections.abc import Callable, Iterable, Sequence

@@ -3,8 +3,6 @@
 The relay uses the mesh's UDP port and follows the same rules as the coordinators' relay (`core.overlay.relay`).
 """
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Callable, Mapping

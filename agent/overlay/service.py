@@ -4,8 +4,6 @@ The socket is opened at start, because its port is advertised to peers. The othe
 the first peer appears, so a single node does not pay for them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -13,7 +11,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from ipaddress import IPv4Network
 from types import ModuleType
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 import structlog
 
@@ -47,7 +45,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger(__name__)
 
 # The peers that have a session, the busiest first, each with its address; None: the path is relayed.
-Paths: TypeAlias = Mapping[str, Endpoint | None]
+type Paths = Mapping[str, Endpoint | None]
 
 REACH, FAST_PATH = "overlay", "overlay.fast-path"
 FEATURES: Final = (REACH, FAST_PATH, host_networks.FEATURE)

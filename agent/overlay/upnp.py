@@ -5,8 +5,6 @@ the mesh. It prints the external address and port, or writes the error to stderr
 0 releases the port.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Multiplexes QUIC connections on the UDP socket: dispatches datagrams, sends pending data and runs timers."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

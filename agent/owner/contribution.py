@@ -4,8 +4,6 @@ CPU time is sampled, so a container's last seconds are not counted. The file is 
 replicas run, to limit flash wear.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import Counter

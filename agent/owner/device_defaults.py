@@ -1,7 +1,5 @@
 """Finds the default terms of this device. A node that joined earlier has none, so an upgrade changes no terms."""
 
-from __future__ import annotations
-
 from cloudless.agent.core.owner import DeviceDefaults
 from cloudless.agent.device import System, capacity
 from cloudless.agent.device.detect import class_of

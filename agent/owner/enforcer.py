@@ -8,8 +8,6 @@ privileged access, host paths or devices; on a dedicated device, an admin's gran
 rejected if it no longer fits in the owner's share. The coordinator then places a replacement elsewhere.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final, Protocol
 

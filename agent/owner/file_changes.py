@@ -1,7 +1,5 @@
 """Reports changes of a few files as they happen."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Reads the conditions that cost a thread or a program, each only while a term depends on it and when it is due."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from datetime import tzinfo

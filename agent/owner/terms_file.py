@@ -5,8 +5,6 @@ the same directory, pauses the device while it exists, or until the time (RFC 33
 separate so that pausing works even if `owner.yaml` is invalid.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json
@@ -82,7 +80,7 @@ def zone_of(settings: OwnerConfig | Terms) -> zoneinfo.ZoneInfo | None:
         return None
     try:
         return zoneinfo.ZoneInfo(settings.time_zone)
-    except (KeyError, ValueError, OSError):
+    except KeyError, ValueError, OSError:
         raise InvalidArgument(
             f"owner.time_zone {settings.time_zone!r} is not a known time zone",
             reason="BadSetting",
@@ -96,11 +94,11 @@ def read_pause(path: Path) -> Pause | None:
         text = path.read_text("utf-8")[:_SIZE_MAX].strip()
     except FileNotFoundError:
         return None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return Pause(None)
     try:
         return Pause(int(datetime.fromisoformat(text).timestamp() * 1000)) if text else Pause(None)
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return Pause(None)
 
 

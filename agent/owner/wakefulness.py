@@ -1,7 +1,5 @@
 """Keeps the device awake while batch work runs on it. A phone needs nothing: its installer holds Termux's wake lock."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

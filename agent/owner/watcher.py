@@ -4,8 +4,6 @@ It wakes when one of the owner's files or a host's report changes, and when a re
 unreadable, the last valid terms stay in effect, also across agent restarts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
@@ -280,7 +278,7 @@ def _was_battery_low(state_file: Path) -> bool:
     """Returns whether the last agent saw a low battery, which still holds if the level cannot be read now."""
     try:
         return bool(json.loads(state_file.read_bytes())["reason"] == owner.Reason.BATTERY_LOW)
-    except (OSError, ValueError, LookupError, TypeError):
+    except OSError, ValueError, LookupError, TypeError:
         return False
 
 

@@ -1,7 +1,5 @@
 """Lets the node's load balancer reach relayed endpoints, through listeners on the bridge's address."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -3,8 +3,6 @@
 Replicas outlive the agent and keep the environment that they started with, so the key and the port are persisted.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import json

@@ -4,8 +4,6 @@ A node in the overlay connects to replica addresses directly. A node outside it 
 path to the other node, tunnels through the coordinators, as `cloudlessctl port-forward` does.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
@@ -14,7 +12,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from ipaddress import IPv4Address, IPv6Address, ip_address
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 from cloudless.agent.channels import port_forward
 from cloudless.agent.channels.frames import PeerDisconnected, StreamBroken
@@ -24,8 +22,8 @@ from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.errors import CloudlessError, PermissionDenied, Unavailable
 
-Relay: TypeAlias = Callable[[], MessageStream[pb.ReachReplicaRequest, pb.ReachReplicaResponse]]
-Address: TypeAlias = IPv4Address | IPv6Address
+type Relay = Callable[[], MessageStream[pb.ReachReplicaRequest, pb.ReachReplicaResponse]]
+type Address = IPv4Address | IPv6Address
 
 _CONNECT_S: Final = 5.0
 _RELAY_S: Final = 15.0

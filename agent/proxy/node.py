@@ -1,7 +1,5 @@
 """Connects the proxy to its node's state: the service catalog, the local replicas, and the paths to other nodes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from ipaddress import IPv4Address, IPv4Network

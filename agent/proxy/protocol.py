@@ -4,20 +4,18 @@ The first byte identifies the protocol. Both require authentication: a request i
 its credentials.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import binascii
 from collections.abc import Callable
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address
-from typing import Final, TypeAlias
+from typing import Final
 from urllib.parse import urlsplit
 
 from cloudless.errors import CloudlessError, PermissionDenied
 
-Admit: TypeAlias = Callable[[str, str], bool]  # name and password
+type Admit = Callable[[str, str], bool]  # name and password
 
 HEAD_BYTES_MAX: Final = 64 * 1024
 _HTTP_PORT: Final = 80
@@ -108,7 +106,7 @@ def _basic(field: str) -> tuple[str, str]:
         return "", ""
     try:
         name, _, password = base64.b64decode(encoded.strip(), validate=True).decode().partition(":")
-    except (binascii.Error, UnicodeDecodeError):
+    except binascii.Error, UnicodeDecodeError:
         return "", ""
     return name, password
 

@@ -5,14 +5,12 @@ the client's namespace and the network policies. If the replica does not answer,
 are tried.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
 import socket
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 
@@ -24,10 +22,10 @@ from cloudless.errors import CloudlessError, PermissionDenied, ResourceExhausted
 
 log = structlog.get_logger(__name__)
 
-Key: TypeAlias = tuple[str, str]
+type Key = tuple[str, str]
 # Returns a start with the fields that name a connection's client; None: refuse it.
-Identify: TypeAlias = Callable[[socket.socket, CatalogueService], pb.ReachReplicaStart | None]
-_Place: TypeAlias = tuple[str, Key, str, int]  # listen address, service, replica, index of the service's port
+type Identify = Callable[[socket.socket, CatalogueService], pb.ReachReplicaStart | None]
+type _Place = tuple[str, Key, str, int]  # listen address, service, replica, index of the service's port
 
 LISTENERS_MAX: Final = 512
 CONNECTIONS_MAX: Final = 512
@@ -118,7 +116,7 @@ class Relays:
         listener, loop = self._listeners[place], asyncio.get_running_loop()
         try:
             client, _ = listener.accept()
-        except (BlockingIOError, ConnectionError):
+        except BlockingIOError, ConnectionError:
             return
         except OSError as error:  # no descriptor is left; the listener would stay readable
             self._warn(place[1], str(error))

@@ -1,8 +1,6 @@
 """Implements the proxy server: listens on the loopback, authenticates this node's replicas, and relays their
 connections."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
@@ -103,7 +101,7 @@ class ServiceProxy:
         try:
             await self._handle(reader, writer)
             writer.close()
-        except (OSError, EOFError, TimeoutError, CloudlessError):
+        except OSError, EOFError, TimeoutError, CloudlessError:
             return  # the client disconnected, or was cut off
         finally:
             self._tasks.discard(task)

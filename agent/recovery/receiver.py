@@ -1,7 +1,5 @@
 """Carries out the leader's changes to the node's recovery files."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable

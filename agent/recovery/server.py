@@ -1,7 +1,5 @@
 """Hands out the node's recovery copy to the holder of the recovery key (`cloudless.backups.control_plane.handout`)."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -80,7 +78,7 @@ class RecoveryServer:
             try:
                 async with asyncio.timeout(_CHECK_INTERVAL_S):
                     client, (host, *_) = await accept(listener)
-            except (TimeoutError, ConnectionError):
+            except TimeoutError, ConnectionError:
                 continue
             hosts = list(self._clients.values())
             if len(hosts) >= _CLIENTS_MAX or hosts.count(host) >= _CLIENTS_OF_HOST_MAX:

@@ -1,7 +1,5 @@
 """Stores the files of recovery copies (`control_plane.parts`). The leader decides which ones the node keeps."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os
@@ -47,7 +45,7 @@ class RecoveryStore:
         """Returns the stored recovery card; an empty one if the node has none."""
         try:
             card: pb.RecoveryCard = pb.RecoveryCard.FromString((self.directory / _CARD).read_bytes())
-        except (FileNotFoundError, DecodeError):
+        except FileNotFoundError, DecodeError:
             return pb.RecoveryCard()
         return card
 

@@ -7,8 +7,6 @@ Neither is the agent's service, because both outlive the agent. A cgroup yields 
 have a slice beside the slices of the user's programs.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess
@@ -102,6 +100,6 @@ def _has_processes(directory: Path) -> bool:
 def _succeeds(*command: str) -> bool:
     try:
         subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=_TIMEOUT_S, check=True)
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return False
     return True

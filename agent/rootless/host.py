@@ -6,8 +6,6 @@ therefore stays behind. A socket that it opens, and a program that it starts, is
 On any other node each function here does the plain thing, so callers need not know which kind of node this is.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ipaddress
@@ -15,13 +13,12 @@ import socket
 import threading
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 import structlog
 
 log = structlog.get_logger(__name__)
-T = TypeVar("T")
 
 _CHUNK_BYTES: Final = 256 * 1024
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
@@ -54,7 +51,7 @@ def is_rootless() -> bool:
     return _outside is not None
 
 
-def call(work: Callable[[], T]) -> T:
+def call[T](work: Callable[[], T]) -> T:
     """Runs `work`, which must not block, on the device's network."""
     if _outside is None:
         return work()
@@ -65,7 +62,7 @@ def call(work: Callable[[], T]) -> T:
     return asyncio.run_coroutine_threadsafe(calling(), _outside.loop).result()
 
 
-async def run(work: Coroutine[Any, Any, T]) -> T:
+async def run[T](work: Coroutine[Any, Any, T]) -> T:
     """Awaits `work` on the device's network. It must share no asyncio object with its caller."""
     if _outside is None:
         return await work

@@ -1,7 +1,5 @@
 """Decides whether a node is rootless, and prepares the agent's process and settings for it."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import os

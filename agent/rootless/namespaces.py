@@ -1,7 +1,5 @@
 """Starts, finds, enters and stops the RootlessKit that holds a node's namespaces and its containerd."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import hashlib

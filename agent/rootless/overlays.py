@@ -4,8 +4,6 @@ An encrypted or networked home directory cannot. containerd loads its overlayfs 
 fails to start any container.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

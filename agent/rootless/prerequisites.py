@@ -1,7 +1,5 @@
 """Checks what a device needs to run containers without root, and names the command that provides each missing part."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import shlex

@@ -4,8 +4,6 @@ slirp4netns holds each port, so it stays open while the agent restarts. It keeps
 lists and network policies depend on. It forwards IPv4 only. On any other node these functions do nothing.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import http.client

@@ -4,8 +4,6 @@ The agent can reach a coordinator even where the replica cannot: on the node's l
 replica's egress rules. TLS is end to end, so the relay adds no identity of its own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -67,7 +65,7 @@ class ApiRelay:
             try:
                 async with asyncio.timeout(_CONNECT_TIMEOUT_S):
                     far_reader, far_writer = await asyncio.open_connection(host.strip("[]"), int(port))
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 continue
             with contextlib.closing(far_writer):
                 await asyncio.gather(_copy(reader, far_writer), _copy(far_reader, writer))

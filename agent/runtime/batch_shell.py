@@ -13,8 +13,6 @@ places where the container lets it write. Some shells compare only the seconds o
 The status is appended, because ext4 writes a file to the disk at once if it was truncated first.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import functools

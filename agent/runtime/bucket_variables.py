@@ -4,8 +4,6 @@ Both become the first sources of the container's `envFrom`, so explicit variable
 any secret. The sources are added after the assignment was journaled.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Mapping
 from typing import Final, Protocol
 

@@ -1,7 +1,5 @@
 """Measures the disk usage of directories."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable
 from pathlib import Path

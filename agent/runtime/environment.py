@@ -3,8 +3,6 @@
 Values that contain a secret are returned separately from the container, which a runtime may write to disk.
 """
 
-from __future__ import annotations
-
 from collections import ChainMap
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

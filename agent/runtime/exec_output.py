@@ -1,7 +1,5 @@
 """Reads the output of an exec ahead of its receiver, up to a limit."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Final

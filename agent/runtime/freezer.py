@@ -3,8 +3,6 @@
 The kernel holds the state, so it outlasts the agent. Every function blocks: call it in a thread.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Sequence

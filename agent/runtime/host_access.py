@@ -1,7 +1,5 @@
 """Enforces the owner's lists of host paths and devices or an admin's grant, after resolving symbolic links."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable
 from pathlib import Path

@@ -4,8 +4,6 @@ All are in the range that systemd reserves for containers, above the ids that us
 runtime has its own range, so the runtimes need no coordination.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from typing import Final

@@ -5,8 +5,6 @@ have 500 to 1000, so a large service would go before a smaller item. While a bat
 others a hundredth of their value. That is undone without a record, so also by a restarted agent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterable

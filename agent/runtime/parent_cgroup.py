@@ -1,7 +1,5 @@
 """Limits the CPU, memory and processes of all containers of a node together, in their parent cgroup (v1 or v2)."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Mapping
@@ -184,5 +182,5 @@ def _number(file: Path) -> int:
     """Reads an integer from a file; returns 0 for `max` and for a file that cannot be read."""
     try:
         return int(file.read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0

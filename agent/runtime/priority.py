@@ -4,8 +4,6 @@ The scheduler first divides a CPU among cgroups or, in the root cgroup, among se
 SCHED_IDLE counts only within one of those, so the autogroup of each replica is lowered too.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess
@@ -83,7 +81,7 @@ def cpu_ticks() -> tuple[int, int]:
     try:
         with open("/proc/stat", "rb") as file:
             user, *others = map(int, file.readline().split()[1:8])  # without the time that a hypervisor has taken
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0, 0
     return user, user + sum(others)
 

@@ -1,7 +1,5 @@
 """Finds and signals the processes of a replica, whichever runtime started them. Blocks on small files in /proc."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -5,8 +5,6 @@ runtime does not respond, `list` raises, because omitted replicas would be treat
 runtimes' results.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence

@@ -1,14 +1,11 @@
 """Defines how a runtime fetches the secrets of a replica."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import TypeAlias
 
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.errors import CloudlessError, FailedPrecondition
 
-ReadSecret: TypeAlias = Callable[[str, str, str], Awaitable[Mapping[str, bytes]]]
+type ReadSecret = Callable[[str, str, str], Awaitable[Mapping[str, bytes]]]
 """The current values, by key, for a namespace, the name of a secret and the id of the replica that needs it. Raises
 CloudlessError (SecretMissing, SecretUnavailable, SecretExpired, SecretWrongAudience, ...)."""
 

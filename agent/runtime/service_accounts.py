@@ -4,8 +4,6 @@ The runtime provides a directory in memory. Its files `token`, `ca.crt` and `add
 all that a restarted agent needs to carry on.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence

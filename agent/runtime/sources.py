@@ -3,11 +3,8 @@
 A missing source is a FailedPrecondition that names it, so the container waits and starts when the source appears.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterable, Mapping
-from typing import TypeVar
 
 from cloudless.agent.runtime.variables import BAD_ENVIRONMENT
 from cloudless.agent.runtime_api import Sandbox
@@ -17,8 +14,6 @@ from cloudless.core.model import ConfigMapData
 from cloudless.core.rules.file import is_file_volume
 from cloudless.core.spec import ConfigMapKeyReference, ConfigMapVolume, Container, EnvReference, Volume
 from cloudless.errors import FailedPrecondition, InvalidArgument
-
-V = TypeVar("V")
 
 
 def facts_of(sandbox: Sandbox, node: NodeFacts, *, address: str) -> ReplicaFacts:
@@ -85,7 +80,9 @@ def config_map_files(sandbox: Sandbox, source: ConfigMapVolume) -> dict[str, byt
     return {key: base64.b64decode(text) if key in binary else text.encode() for key, text in values.items()}
 
 
-def selected(data: Mapping[str, V], keys: Iterable[str], *, optional: bool, source: str, reason: str) -> dict[str, V]:
+def selected[V](
+    data: Mapping[str, V], keys: Iterable[str], *, optional: bool, source: str, reason: str
+) -> dict[str, V]:
     """Returns the values of these keys. Raises FailedPrecondition with `reason` for a missing required key."""
     found = {}
     for key in keys:

@@ -3,14 +3,12 @@
 As in `bucket_variables`, the variables are a source of `envFrom`, added after the assignment was journaled.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.runtime_api import Sandbox, StepDirectory
@@ -39,9 +37,9 @@ INPUT_FILES: Final = "cloudless-input-files"
 CHECKPOINT: Final = "cloudless-checkpoint"
 _SOURCE: Final = "=step"  # no config map can have this name
 
-ReadInput: TypeAlias = Callable[[str], Awaitable[str]]
+type ReadInput = Callable[[str], Awaitable[str]]
 """The JSON input of the step that a replica runs. Raises CloudlessError."""
-Download: TypeAlias = Callable[[Sandbox, Callable[[str, str], None]], Awaitable[None]]
+type Download = Callable[[Sandbox, Callable[[str, str], None]], Awaitable[None]]
 """Writes a step's checkpoint, and the input and input files of one that has `downloads`, and tells its progress."""
 
 

@@ -3,8 +3,6 @@
 A program receives the exact bytes of each value, or is not started. Errors name the variable and never quote a value.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final

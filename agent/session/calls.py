@@ -1,7 +1,5 @@
 """Makes calls to the connected coordinator, outside the session's stream."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Remembers which version of the service catalog this node has, so that a new session need not send all of it."""
 
-from __future__ import annotations
-
 from cloudless.api.v1 import session_pb2 as pb
 
 

@@ -9,13 +9,11 @@ coordinator responds, the supervisor continues from its journal.
 The code depends only on `MessageStream`, the Clock and injected randomness, so the simulator runs it unchanged.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import KW_ONLY, dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 
@@ -30,7 +28,7 @@ from cloudless.errors import CloudlessError
 
 log = structlog.get_logger(__name__)
 
-Connect: TypeAlias = Callable[[str], Awaitable[Stream]]
+type Connect = Callable[[str], Awaitable[Stream]]
 
 CONNECT_TIMEOUT_S: Final = 10.0
 # Used when there are several coordinators. Doubles with each round, to allow for slow networks.

@@ -1,7 +1,5 @@
 """Connects the `Finder` to this device's network, as `discovery.methods` allows."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

@@ -5,12 +5,9 @@ journal stores what the coordinator advertises in the session that follows. All 
 this unchanged.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
 
 import structlog
 
@@ -21,7 +18,7 @@ from cloudless.errors import CloudlessError
 
 log = structlog.get_logger(__name__)
 
-Source: TypeAlias = Callable[[], Awaitable[Iterable[str]]]
+type Source = Callable[[], Awaitable[Iterable[str]]]
 
 
 @dataclass(eq=False, kw_only=True)

@@ -3,8 +3,6 @@
 It covers runtimes, addresses, power, the link, the owner's terms and the overlay status.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

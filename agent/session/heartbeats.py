@@ -4,8 +4,6 @@ Each heartbeat carries the node's usage and the last round-trip time. A coordina
 considered down. A shorter silence or a missing leader makes it suspect, and the session tries another.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

@@ -3,8 +3,6 @@
 A found address is only dialled. The overlay's handshake decides who is there, as it does for any other address.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

@@ -4,13 +4,11 @@ Several tasks run concurrently: heartbeats, status reports, other updates, and r
 then changes) are sequential and retried until acknowledged. Only one message is sent at a time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 import structlog
 
@@ -38,7 +36,7 @@ from cloudless.errors import Corrupt, Unauthenticated, Unavailable
 
 log = structlog.get_logger(__name__)
 
-Stream: TypeAlias = MessageStream[pb.ConnectRequest, pb.ConnectResponse]
+type Stream = MessageStream[pb.ConnectRequest, pb.ConnectResponse]
 
 # A report larger than this is sent in parts, far below the transport's limit.
 _OBSERVATIONS_PER_REPORT: Final = 500

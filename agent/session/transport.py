@@ -1,11 +1,9 @@
 """Carries the agent's streams over gRPC: the session and its channels share one HTTP/2 connection to a coordinator."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import grpc
 import grpc.aio
@@ -30,8 +28,6 @@ if TYPE_CHECKING:
 
     from cloudless.api.v1 import site_pb2_grpc
 
-Out = TypeVar("Out")
-In = TypeVar("In")
 
 _CLOSE_TIMEOUT_S = 2.0
 _CHANNEL_LINGER_S = 3600.0  # the reader of a channel may be a pager or a slow disk
@@ -244,7 +240,7 @@ class Connection:
             await self._channel.close()
 
 
-class GrpcStream(Generic[Out, In]):
+class GrpcStream[Out, In]:
     """Implements `MessageStream` over one bidirectional call. `close` waits `linger_s` for the peer to read the sent
     data; by default, and in a task that is cancelled, it waits briefly."""
 

@@ -4,8 +4,6 @@ It gets a SnapshotFilesOpen on its input, because that holds keys. Like `copier`
 a report to stderr.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import os

@@ -10,8 +10,6 @@ need not be consistent: it is one round of step 1 that includes the busy files.
 A damaged file is stored as the parent has it, if that is its good version.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

@@ -4,8 +4,6 @@ The kernel reports no write through a mapping or by AIO. Such a file has been cl
 still open, which `open_for_writing` finds.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

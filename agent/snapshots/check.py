@@ -9,8 +9,6 @@ A sample is also compared with the volume's files that have not changed. That fi
 bytes, and damage to a file that has no checksums yet. The check needs no freeze.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -144,7 +142,7 @@ def _chunks_of(
                     pieces = manifest.decode_pieces(json.loads(line).get("c", ()), 2**63, root.locations)
                     chunks |= {root.locations[piece.id]: (piece.id, piece.size) for piece in pieces}
             seen.add(listed)
-        except (Corrupt, ValueError, TypeError, AttributeError, RecursionError):
+        except Corrupt, ValueError, TypeError, AttributeError, RecursionError:
             unlisted.append(snapshot)
     return chunks, unlisted
 

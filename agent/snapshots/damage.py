@@ -1,7 +1,5 @@
 """Keeps the report on a copy's damaged files in `UID/damage.json`. Workers write it, and the agent passes it on."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import fcntl

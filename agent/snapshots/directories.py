@@ -5,8 +5,6 @@ that changes while it is read is read again. One that keeps changing, or cannot 
 left out, and the result says so.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import json
@@ -182,7 +180,7 @@ class _Capture:
             for _ in range(READS_MAX):
                 if (version := self._read(entry)) is not None:
                     return self._unless_flipped(path, version, known)
-        except (PermissionError, BlockingIOError):
+        except PermissionError, BlockingIOError:
             self.tree.denied.append(path)
         except OSError as error:
             if error.errno not in (errno.EBUSY, errno.ETXTBSY):  # an SMB client has it open, and shares it with none

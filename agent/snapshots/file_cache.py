@@ -8,8 +8,6 @@ a time at which the file system was frozen or had no user.
 After a power cut, data may be newer than its ctime. A reboot therefore invalidates the cache.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

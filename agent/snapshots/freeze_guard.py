@@ -7,8 +7,6 @@ Input: a line with the longest pause in seconds (0: any), then a line to thaw; r
 "failed ERRNO", then "held SECONDS" or "missed SECONDS". It imports only the standard library, to start fast.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

@@ -5,8 +5,6 @@ fail their probes. A frozen file system has finished all writes, synced them and
 it still serves reads. `freeze_guard` freezes. If it is killed, this module thaws; if both die, the agent does.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

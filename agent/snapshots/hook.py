@@ -1,7 +1,5 @@
 """Runs a volume's snapshot hook in a replica that uses the volume."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterable

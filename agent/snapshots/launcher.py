@@ -1,7 +1,5 @@
 """Starts a worker process for one task, and follows its progress."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

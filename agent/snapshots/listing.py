@@ -1,8 +1,6 @@
 """Lists the entries of a volume that is in use. After one walk, bringing them up to date costs only what has
 changed."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import operator

@@ -3,8 +3,6 @@
 The pause covers only what has changed since just before it. Listing, hashing and sending happen outside it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Callable, Iterator

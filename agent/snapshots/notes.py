@@ -1,8 +1,6 @@
 """Reads and writes the agent's own files that a snapshot includes. They keep a restored volume from being filled again
 from the image or by `copyFrom`, and are stored beside the directory that containers see."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

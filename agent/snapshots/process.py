@@ -4,8 +4,6 @@ The job holds keys, so it arrives as JSON on the first line of the input. It wri
 and at the end. It ends at once when its input closes, so it never outlives the agent.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import errno

@@ -8,8 +8,6 @@ Cloning blocks the file's writers for some 20 microseconds an extent. So a file 
 of it is brought up to date instead, if there is one.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

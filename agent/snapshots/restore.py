@@ -5,8 +5,6 @@ interrupted restore, and brings an earlier restore up to a later snapshot. Owner
 a volume stores the ids that containers see, and each node maps them at mount time.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import json

@@ -3,8 +3,6 @@
 The directory is among the volume's own files on the node's disk. It takes at most half of what that disk can spare.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import errno

@@ -1,7 +1,5 @@
 """Removes the directories of test restores, so that none outlives its check or a crash."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Copies the changed data of a frozen volume to an unnamed file on the node's own disk."""
 
-from __future__ import annotations
-
 import errno
 import os
 import tempfile

@@ -3,8 +3,6 @@
 The list is level-triggered: a task that is no longer listed is cancelled, and every task can run again from the start.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -4,8 +4,6 @@ If nothing has changed, the snapshot shares that list, and needs no pause.
 As in `file_cache`, equal times prove that only if they predate a freeze of this boot.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Sequence

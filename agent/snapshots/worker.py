@@ -1,7 +1,5 @@
 """Runs one snapshot task in a process of its own, so that hashing and a stalled disk never delay the agent."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import fcntl

@@ -1,7 +1,5 @@
 """Implements the agent's side of the stand-in: takes over from one, and leaves one behind."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

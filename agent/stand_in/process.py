@@ -3,8 +3,6 @@
 It reads the data directory and never writes to it, has no session with a coordinator, and rewrites no nftables table.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -6,15 +6,13 @@ The two may be of different releases, so fields and verbs are only ever added.
     agent:    PAUSE, then STATE after each change. The stand-in resumes when the connection closes
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -24,8 +22,6 @@ from cloudless.aio.waiting import ready
 from cloudless.config import AgentConfig
 from cloudless.core.overlay.paths import Endpoint
 from cloudless.host import linux
-
-T = TypeVar("T")
 
 READY, STATE, PAUSE = b"ready", b"state", b"pause"
 SOCKET_FILE: Final = "stand-in.sock"
@@ -56,7 +52,7 @@ def encode(value: State | AgentConfig) -> bytes:
     return msgspec.json.encode(value, enc_hook=str)  # paths and addresses
 
 
-def decode(data: bytes, kind: type[T]) -> T:
+def decode[T](data: bytes, kind: type[T]) -> T:
     """Decodes JSON as `kind`. Raises ValueError."""
     try:
         return msgspec.json.decode(data, type=kind, dec_hook=lambda wanted, text: wanted(text))

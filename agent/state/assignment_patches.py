@@ -1,7 +1,5 @@
 """Rebuilds a signed set of assignments from the previous set of its stream and a patch."""
 
-from __future__ import annotations
-
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.errors import Unavailable
 

@@ -1,7 +1,5 @@
 """Restores the contents of config maps to a signed set's assignments. The contents arrive separately from the set."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 

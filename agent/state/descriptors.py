@@ -3,8 +3,6 @@
 While any process has a copy of a descriptor, the kernel queues its packets and connections instead of refusing them.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Callable, Mapping

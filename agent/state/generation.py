@@ -4,8 +4,6 @@ The file also has the generation that each volume was last marked with, so that 
 is noticed, and why the fabric holds this device back, so that a reboot without a coordinator starts no stale writer.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from pathlib import Path

@@ -16,8 +16,6 @@ signed for this node: nothing is started from it, and running replicas continue 
 of `assignments` is an unsigned AssignmentSet, from an earlier version of the coordinator or agent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import hashlib
@@ -27,7 +25,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from operator import attrgetter
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import structlog
 from google.protobuf.message import DecodeError, Message
@@ -42,7 +40,6 @@ from cloudless.errors import Corrupt, Unauthenticated
 from cloudless.host.files import make_private_directory, write_private
 
 log = structlog.get_logger(__name__)
-M = TypeVar("M", bound=Message)
 
 ASSIGNMENTS: Final = "assignments"
 LEASE: Final = "lease"
@@ -162,7 +159,7 @@ def journaled_coordinators(directory: Path) -> tuple[str, ...]:
         data = (directory / FACTS).read_bytes()
         fabric = data.partition(b"\n")[0].rpartition(b" ")[2].decode()
         return decode_facts(unframe(data, fabric=fabric))[1]
-    except (OSError, UnicodeDecodeError, Corrupt):
+    except OSError, UnicodeDecodeError, Corrupt:
         return ()
 
 
@@ -378,7 +375,7 @@ def _renews(renewed: Lease, lease: Lease) -> bool:
     return renewed.digest == lease.digest and newer
 
 
-def _message(message_type: type[M], payload: bytes) -> M:
+def _message[M: Message](message_type: type[M], payload: bytes) -> M:
     """Parses a protobuf message. Raises Corrupt (`JournalDamaged`)."""
     try:
         message: M = message_type.FromString(payload)

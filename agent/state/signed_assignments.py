@@ -4,8 +4,6 @@ They are verified on arrival and again when read from the journal. An attacker w
 no coordinator key cannot change what the node starts, reuse another node's set, or extend a lease.
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass
 from typing import Final

@@ -4,8 +4,6 @@ The supervisor writes it. A session reads all of it after each Welcome, and then
 acknowledgement. Each change gets the next version number, so a retried report carries the newest status.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field

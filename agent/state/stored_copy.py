@@ -11,8 +11,6 @@ big-endian length and a frame that holds a MessagePack array of serialized messa
 read the snapshot alone, which is complete after a clean exit.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib
@@ -20,7 +18,7 @@ import os
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import msgspec
 import structlog
@@ -32,7 +30,6 @@ from cloudless.errors import Corrupt
 from cloudless.host.files import PRIVATE_FILE, make_private_directory, write_private
 
 log = structlog.get_logger(__name__)
-M = TypeVar("M", bound=Message)
 
 _LENGTH_BYTES: Final = 4
 _LOG_BYTES_MAX: Final = 64 * 2**20  # reached only while no snapshot can be written
@@ -40,7 +37,7 @@ _RETRY_DELAY_S: Final = 30.0
 
 
 @dataclass(eq=False)
-class StoredCopy(Generic[M]):
+class StoredCopy[M: Message]:
     """Persists a message as a snapshot and a log of changes. Event loop only. `whole` returns the present state as one
     message. `not_read` and `not_written` name the events that are logged for a snapshot."""
 

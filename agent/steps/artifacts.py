@@ -1,14 +1,12 @@
 """Transfers a node's artifacts. Each part is retried for as long as the cause may pass, so an outage loses none."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets
-import sys
 import zlib
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from typing import Final, TypeVar
+from compression import zstd
+from typing import Final
 
 from cloudless.agent.steps.shared_files import filling
 from cloudless.aio.backoff import Backoff
@@ -19,18 +17,11 @@ from cloudless.batch.core import artifacts
 from cloudless.batch.core.artifacts import Digest, Packer, Span
 from cloudless.errors import CloudlessError, InvalidArgument
 
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
-
-T = TypeVar("T")
-
 _RETRY_S_MAX: Final = 5.0
 _UNPACKED_BYTES_MAX: Final = 16 * 2**30
 
 
-def blocking(function: Callable[..., T], *arguments: object) -> Awaitable[T]:
+def blocking[T](function: Callable[..., T], *arguments: object) -> Awaitable[T]:
     """Runs a function in a thread, to its end even if the caller is cancelled and would close a directory under it."""
     return run_to_completion(asyncio.to_thread(function, *arguments))
 

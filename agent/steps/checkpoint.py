@@ -1,7 +1,5 @@
 """Copies one checkpoint directory, of a job step or of a batch's item, to and from an artifact."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ Whoever can write to the bucket chooses the names of objects, and the agent may 
 and no link is followed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os
@@ -128,7 +126,7 @@ def _whole_input(objects: Objects, inputs: StepInputs) -> str:
             if reference.index is None:
                 return bytes(msgspec.json.decode(data, type=msgspec.Raw)).decode()
             return bytes(msgspec.json.decode(data, type=list[msgspec.Raw])[reference.index]).decode()
-        except (msgspec.DecodeError, ValueError, IndexError, RecursionError):
+        except msgspec.DecodeError, ValueError, IndexError, RecursionError:
             raise _missing(f"{reference.url} has been overwritten") from None
 
     return large.replaced(inputs.text, read)

@@ -1,7 +1,5 @@
 """Restores and saves the checkpoint directories of job steps. One that stays empty causes no call and no import."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

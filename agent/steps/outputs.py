@@ -4,8 +4,6 @@ A program can put anything into its directory, and the agent may be root: nothin
 is a regular file.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -4,8 +4,6 @@ Nothing is journaled: the output stays in the replica's directory until the coor
 agent finds the ended replica and reports again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
@@ -13,7 +11,7 @@ import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import structlog
 
@@ -41,7 +39,6 @@ if TYPE_CHECKING:
     from cloudless.batch.core.batches import Item
 
 log = structlog.get_logger(__name__)
-T = TypeVar("T")
 
 RETRY_S_MAX: Final = 10.0
 UPLOAD_TRIES: Final = 12  # the retries take about a minute and a half
@@ -348,7 +345,7 @@ def _sandbox(of: Assignment) -> Sandbox:
     return Sandbox(of.replica_id, of.namespace, of.workload, of.generation, of.spec)
 
 
-async def _retried(
+async def _retried[T](
     work: Callable[[], Awaitable[T]], *, tries: int = 0, final: tuple[type[CloudlessError], ...] | None = None
 ) -> T:
     """Retries after a retryable error, or, if `final` is given, after any error not in it. `tries` 0: no limit."""

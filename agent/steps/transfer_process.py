@@ -1,7 +1,5 @@
 """Carries out the S3 transfers that `transfers` orders, in a process that ends with its stdin."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -4,8 +4,6 @@ The S3 client is too large for the agent's own process, and too slow to start fo
 JSON on the process's stdin, and its answer a line on its stdout.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

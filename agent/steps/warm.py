@@ -1,7 +1,5 @@
 """Follows the node's replicas, and has `batches` feed the warm ones. Most nodes never load that package."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from dataclasses import KW_ONLY, dataclass
@@ -106,7 +104,7 @@ class WarmReplicas:
         if replica_id in self._feeding:
             await self._feeders.evicting(replica_id, resource)
 
-    def output(self, assignment: Assignment, asked: ItemOutputOpen) -> AsyncGenerator[bytes, None]:
+    def output(self, assignment: Assignment, asked: ItemOutputOpen) -> AsyncGenerator[bytes]:
         """Returns a stream of the masked output of an item that has not ended. Raises NotFound (ItemNotRunning)."""
         return self._feeders.output(assignment, asked)
 

@@ -1,7 +1,5 @@
 """Tracks how long the storage process has had no work."""
 
-from __future__ import annotations
-
 import asyncio
 
 

@@ -1,8 +1,6 @@
 """Continues the storage process's metrics across its idle stops. Prometheus would miss the reset of a counter that
 reaches its old value between two scrapes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

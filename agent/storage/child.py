@@ -1,7 +1,5 @@
 """Provides the agent's handle on one run of the storage process."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -3,8 +3,6 @@
 The session decides when to move to another coordinator. Calls use whichever connection there is, and are retried.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from typing import Any, Final

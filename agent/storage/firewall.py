@@ -1,8 +1,6 @@
 """Opens the firewalls for storage. Replicas reach their node's S3 gateway despite their egress rules, and other nodes
 reach the chunk server through the overlay. The rules for the host's other links do not change."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

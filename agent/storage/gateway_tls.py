@@ -4,8 +4,6 @@ The key of the fabric's certificate exists only in memory. Each process requests
 node's certificate through renewals and CA rotations.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 from collections.abc import Sequence

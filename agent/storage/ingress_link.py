@@ -4,8 +4,6 @@ The proxy sets one header: `TOKEN MODE NAMESPACE BUCKET DOMAIN SCHEME CLIENT`. R
 header counts only with the token, which is in a private file of the agent.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import secrets

@@ -1,7 +1,5 @@
 """Defines the interfaces between the parts of the storage process. The simulator implements them too."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 

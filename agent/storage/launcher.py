@@ -8,8 +8,6 @@ the process starts. When the set of sockets changes, the process is restarted. A
 The agent measures the process's memory itself, because a cgroup needs root or delegation, and its OOM kill is abrupt.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -1,8 +1,6 @@
 """Opens the listening sockets of the storage process. If a port is taken, for example by another agent, a free port is
 used. It is saved, so that URLs stay valid across restarts."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import json

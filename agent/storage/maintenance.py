@@ -1,7 +1,5 @@
 """Decides whether a holder has maintenance to do. The storage process stops, and is started, by this one rule."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import msgspec

@@ -1,7 +1,5 @@
 """Assembles the storage process: the session, the holder, the S3 gateway and the repair worker."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,7 +1,5 @@
 """Alternates between the storage process and the agent's `Standby`, on one set of listening sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from typing import TYPE_CHECKING

@@ -5,8 +5,6 @@ before it exits because it is idle or has failed. It also stops at the end of it
 A new field needs a default: after an upgrade in place, the running agent starts the new version's process.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

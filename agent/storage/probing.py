@@ -1,8 +1,6 @@
 """Checks that this node can reach the holders in the storage map. An unreachable holder would
 otherwise count for write quorums and never get a copy."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final

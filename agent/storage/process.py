@@ -1,7 +1,5 @@
 """Provides the storage process's entry point. Only the agent starts it; `orders` defines their protocol."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ctypes

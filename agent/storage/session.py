@@ -1,7 +1,5 @@
 """Runs the storage process's session: sends reports, receives the map, and fails over between coordinators."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Sequence

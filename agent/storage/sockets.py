@@ -1,7 +1,5 @@
 """Opens listening sockets, and names their addresses. It imports little, because each round of a volume needs it."""
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 It runs in the agent, and uses only libraries that the agent has loaded anyway. It never reads or writes a chunk.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Checks whether this device can run a storage process, without importing its libraries."""
 
-from __future__ import annotations
-
 import functools
 import importlib.util
 from typing import Final

@@ -4,8 +4,6 @@
 file descriptors of the process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

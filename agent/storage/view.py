@@ -1,7 +1,5 @@
 """Keeps the latest storage map that this node received, as a `StorageView`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

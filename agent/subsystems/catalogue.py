@@ -1,7 +1,5 @@
 """Declares the agent's subsystems: what each needs, and when the node uses it. It imports none of their code."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib

@@ -1,7 +1,5 @@
 """Defines the subsystem for a coordinator's channels: logs, exec, ports, files, images, releases and diagnoses."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

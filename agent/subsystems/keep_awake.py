@@ -1,7 +1,5 @@
 """Defines the subsystem that keeps the device from falling asleep in the middle of batch work."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from cloudless.agent.owner.wakefulness import Wakefulness

@@ -1,7 +1,5 @@
 """Defines the subsystems that keep all replicas together within what the owner lends."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from cloudless.agent.runtime.parent_cgroup import ParentCgroup

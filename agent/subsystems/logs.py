@@ -1,7 +1,5 @@
 """Defines the subsystem for the replicas' logs: it rotates them, keeps them after a removal, and ships them."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Builds the parts that every agent has, each when it is first asked for."""
 
-from __future__ import annotations
-
 import dataclasses
 import random
 import uuid

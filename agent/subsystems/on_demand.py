@@ -1,7 +1,5 @@
 """Stands in for subsystems in the supervisor, and loads them when it first has work for them."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Defines the subsystem that updates the mounted files of running replicas, and enforces storage limits."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from cloudless.agent.subsystems.subsystem import Job

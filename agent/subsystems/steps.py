@@ -1,7 +1,5 @@
 """Defines the subsystem for the steps of workflows and the items of batches."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from cloudless.agent.steps.reporter import StepReporter

@@ -1,11 +1,9 @@
 """Probes, loads and runs one subsystem, so that nothing which the device denies ends the agent."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import KW_ONLY, dataclass
-from typing import Final, Generic, Protocol, TypeAlias, TypeVar
+from typing import Final, Protocol
 
 import structlog
 
@@ -15,8 +13,8 @@ from cloudless.errors import CloudlessError, FailedPrecondition
 
 log = structlog.get_logger(__name__)
 
-Job: TypeAlias = Callable[[], Awaitable[object]]
-Need: TypeAlias = Callable[[], str]  # a probe, which returns why the device lacks something, or an empty string
+type Job = Callable[[], Awaitable[object]]
+type Need = Callable[[], str]  # a probe, which returns why the device lacks something, or an empty string
 
 OFF: Final = "SubsystemOff"
 # Any other exception is a defect, after which no state can be trusted, so it ends the agent.
@@ -31,11 +29,8 @@ class Part(Protocol):
         """Lists the background work, which starts in this order. A job that fails is called again later."""
 
 
-PartT = TypeVar("PartT", bound=Part, covariant=True)
-
-
 @dataclass(eq=False)
-class Subsystem(Generic[PartT]):
+class Subsystem[PartT: Part]:
     """Loads and runs one optional part of the agent. Event loop only. `load` imports and builds the part. `changed` is
     called when `why_off` changes.
 

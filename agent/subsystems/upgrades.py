@@ -1,7 +1,5 @@
 """Defines the subsystem that receives releases and reports the state of an upgrade."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from cloudless.agent.subsystems.subsystem import Job

@@ -1,7 +1,5 @@
 """Defines the subsystems for persistent volumes: their files, and their snapshots and copies."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from cloudless.agent.subsystems.subsystem import Job

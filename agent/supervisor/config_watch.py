@@ -1,7 +1,5 @@
 """Keeps the mounted files of running replicas up to date with their sources."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final

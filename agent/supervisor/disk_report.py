@@ -1,7 +1,5 @@
 """Says what fills a disk that is low on space: Cloudless's own directories, or other files."""
 
-from __future__ import annotations
-
 import contextlib
 from collections import Counter
 from collections.abc import Sequence
@@ -28,7 +26,7 @@ def what_fills(volume: Volume, folders: Sequence[Path]) -> str:
             if part.is_dir() and part.stat().st_dev == volume.device:
                 sizes[_CONTENTS.get(part.name, str(part))] += (size_bytes := disk_use.size_bytes(part))
                 other_bytes -= size_bytes
-        except (OSError, ValueError):
+        except OSError, ValueError:
             unknown = True
     named = [f"{name} {_size(size)}" for name, size in sizes.most_common(_NAMED_MAX) if size >= _MIB]
     others = (

@@ -1,7 +1,5 @@
 """Writes a log line and updates a metric for each replica event that the core announces."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import structlog

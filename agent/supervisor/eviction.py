@@ -1,7 +1,5 @@
 """Monitors node pressure (memory, disk, battery), reports it with each heartbeat, and evicts replicas to relieve it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -290,7 +288,7 @@ class PressureWatch:
             try:
                 async with asyncio.timeout(_STATS_TIMEOUT_S):
                     total += (await self.runtime.stats(replica_id, container.name)).memory_bytes
-            except (CloudlessError, TimeoutError, OSError):
+            except CloudlessError, TimeoutError, OSError:
                 continue  # the container has just exited, or the runtime does not respond
         return total
 
@@ -298,7 +296,7 @@ class PressureWatch:
         """Returns the replica's disk use, or nothing if the runtime cannot tell."""
         try:
             return await self.runtime.disk_use(replica_id)
-        except (CloudlessError, OSError):
+        except CloudlessError, OSError:
             return ()  # it has just ended, or the runtime does not respond
 
 

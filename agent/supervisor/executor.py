@@ -8,8 +8,6 @@ Text from a runtime, registry, probe or hook enters a replica's state only throu
 status, its events and the journal are all derived from that state.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterable, Mapping

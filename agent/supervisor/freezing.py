@@ -1,7 +1,5 @@
 """Keeps each replica's processes frozen exactly while the core says so (`reducer.is_frozen`)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass

@@ -1,7 +1,5 @@
 """Tells an agent that runs only to stop its replicas when it is done."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

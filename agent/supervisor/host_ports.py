@@ -7,8 +7,6 @@ Level-triggered: the whole set is sent on every change, one call at a time, and 
 until every replica on the node is known, so an agent restart takes no replica out of service.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -5,8 +5,6 @@ periodically, so a device without a battery-backed clock resumes from it after a
 then rare, to limit flash wear.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Iterable
@@ -44,7 +42,7 @@ def hardware_clock_ms() -> int:
     """Returns the time of the real-time clock, or 0 without one. One without a battery starts from a date long past."""
     try:
         return int(Path("/sys/class/rtc/rtc0/since_epoch").read_text()) * 1000
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 

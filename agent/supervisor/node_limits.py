@@ -4,8 +4,6 @@ Lowering a memory limit below the current use makes the kernel kill processes (c
 the limit at first only stops growth, and replicas are evicted gracefully until the rest fit.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import Awaitable, Callable

@@ -1,12 +1,10 @@
 """Runs one operation of the core on the runtime, with a concurrency limit and a timeout, and reports the result."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import KW_ONLY, dataclass
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 import structlog
 from opentelemetry import trace
@@ -31,7 +29,7 @@ _STOPS_AT_ONCE: Final = 64
 # A new sandbox mostly waits for the packet filter, and all that wait share one update of it.
 _SANDBOXES_AT_ONCE: Final = 32
 
-BeforeRemoval: TypeAlias = Callable[[Assignment], Awaitable[None]]
+type BeforeRemoval = Callable[[Assignment], Awaitable[None]]
 """Awaited before a sandbox is removed, outside the slots. It must finish in bounded time, and must not raise."""
 
 

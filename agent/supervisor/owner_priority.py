@@ -4,8 +4,6 @@ The parent cgroup does both for the processes in it. Other processes get the idl
 for a part of each period while they use more than the share, or while the owner needs every core.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

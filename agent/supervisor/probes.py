@@ -5,13 +5,11 @@ the status is read. A hanging probe does not delay others: only process creation
 limit, and the wait for it does not count against the timeout.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from cloudless.agent.core.model import Check, RunProbe
 from cloudless.agent.core.probes import ProbeKind, timeout_ms
@@ -26,7 +24,7 @@ from cloudless.observe.replica_text import OutputTail, ReplicaMask
 if TYPE_CHECKING:
     import ssl
 
-Prober: TypeAlias = Callable[[str, Assignment, Check], Awaitable[tuple[bool | None, str]]]
+type Prober = Callable[[str, Assignment, Check], Awaitable[tuple[bool | None, str]]]
 
 _STATUS_LINE_BYTES: Final = 4096
 _SERVING: Final = 1

@@ -5,8 +5,6 @@ operation on a replica finishes during a listing, the result for that replica ma
 fetched again. While one runtime does not respond, the replicas of the others are still reconciled.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import KW_ONLY, dataclass

@@ -1,7 +1,5 @@
 """Keeps replicas off volumes whose data may be older than the fabric's: on a clone, or on a restored disk."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final

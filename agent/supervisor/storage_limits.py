@@ -4,8 +4,6 @@ On a device with loop devices, the limit is hard and a write beyond it fails. El
 and is then replaced, as in Kubernetes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import Final

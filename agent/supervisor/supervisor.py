@@ -4,8 +4,6 @@ Level-triggered: a runtime event only marks a replica for `resync`. There is no 
 replica immediately, and only work in progress runs as a task.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence

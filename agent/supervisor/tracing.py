@@ -5,8 +5,6 @@ all work for it is recorded under one span of that trace; later events are not p
 of these states, the span ends after `SPAN_S_MAX`, so that the trace can be inspected.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from typing import Final

@@ -3,8 +3,6 @@
 `core.volumes` makes the decisions.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,8 +1,6 @@
 """Pulls a file over a channel. The channel shares its connection with the heartbeats, so the node asks only for as
 many bytes as its link delivers in half a second; a fixed window would queue for minutes on a slow link."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any, Final, Protocol

@@ -1,7 +1,5 @@
 """Stages and requests the releases that a coordinator sends, confirms a release on trial, and reports the state."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

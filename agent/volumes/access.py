@@ -1,7 +1,5 @@
 """Declares what volumes outside the data directory need of `runtime.host_access`, which is a layer above."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from cloudless.errors import FailedPrecondition

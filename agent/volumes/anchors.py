@@ -3,8 +3,6 @@
 An empty mount point looks like any directory, so the file system is remembered when a path is first used.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

@@ -5,8 +5,6 @@ in the volume. Only a file that was deleted in git is deleted, on the same condi
 are kept in the volume, hidden from containers; a file that matches no digest belongs to the application.
 """
 
-from __future__ import annotations
-
 import enum
 import errno
 import fcntl

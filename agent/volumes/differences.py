@@ -3,14 +3,12 @@
 Every function takes the path of `data`, blocks, and raises OSError or BadArchive.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Collection
 from itertools import islice
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from cloudless.agent.volumes import copy_from
 from cloudless.agent.volumes.copy_from import LEFT, NEWEST, WITHHELD
@@ -19,7 +17,7 @@ from cloudless.host.files import opened
 from cloudless.resources.volume.differences import REPORTED_MAX
 
 # The files whose new versions were not copied, and those that have left the source.
-Differences: TypeAlias = tuple[tuple[str, ...], tuple[str, ...]]
+type Differences = tuple[tuple[str, ...], tuple[str, ...]]
 
 _NONE: Final[Differences] = ((), ())
 _RECHECK_S: Final = 3.0  # a user may settle a difference by hand, as with `cp`
@@ -45,7 +43,7 @@ class DifferenceWatch:
         except FileNotFoundError:
             self._seen.pop(data, None)
             return _NONE
-        except (OSError, ValueError, BadArchive):
+        except OSError, ValueError, BadArchive:
             pass
         return found
 

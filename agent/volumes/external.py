@@ -7,8 +7,6 @@
 The mounts are outside the data directory, so that nothing which empties that directory can reach the user's files.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -238,7 +236,7 @@ class ExternalVolumes:
                 if fields["format"] > _FORMAT:
                     raise OSError(errno.ENOTSUP, f"{path} needs a newer agent; upgrade it")
                 self._records[uid] = _Record(**{**fields, "anchor": fields["anchor"] and Anchor(**fields["anchor"])})
-            except (ValueError, LookupError, TypeError):
+            except ValueError, LookupError, TypeError:
                 raise OSError(errno.EINVAL, f"{path} is damaged; delete the volume and create it again") from None
         return self._records[uid]
 

@@ -4,8 +4,6 @@ Every call on such a file system can block for as long as its server is away. So
 that makes them all, and the rest of the agent reads only what that thread last found.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

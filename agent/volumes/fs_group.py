@@ -4,8 +4,6 @@ A container may be changing the tree meanwhile, so each entry is opened without 
 its descriptor.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

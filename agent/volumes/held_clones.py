@@ -5,8 +5,6 @@ therefore released before the file system fills up, under a heavy load of writes
 volume is unmounted.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -3,8 +3,6 @@
 A round costs two log entries and a process on each node. A listing in the agent costs far less.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import threading

@@ -8,8 +8,6 @@ All are beside `data`. A snapshot has only the first, so after a move the import
 Every function takes the path of `data`, blocks, and raises OSError or FailedPrecondition.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from dataclasses import asdict, dataclass, replace

@@ -3,8 +3,6 @@
 The mark is an attribute of the directory above `data`, which containers, snapshots and standbys do not see.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

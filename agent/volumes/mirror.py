@@ -4,8 +4,6 @@ Unlike `copyFrom`, it takes files of any size, links and directories, and delete
 application has changed it. Every function takes the path of `data`, blocks, and raises OSError or BadArchive.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import stat

@@ -8,8 +8,6 @@
 A thread keeps headroom free, ahead of the writers, and returns the rest to the node's disk. It needs no coordinator.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import json
@@ -173,7 +171,7 @@ class Pool:
             found = int(json.loads(path.read_bytes())["format"])
         except FileNotFoundError:
             return
-        except (ValueError, LookupError, TypeError, OverflowError):
+        except ValueError, LookupError, TypeError, OverflowError:
             raise OSError(errno.EINVAL, f"{path} is damaged; delete it unless a newer agent has run here") from None
         if found > FORMAT:
             raise OSError(errno.ENOTSUP, f"{path} has format {found}, which needs a newer agent; upgrade it")

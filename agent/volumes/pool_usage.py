@@ -1,7 +1,5 @@
 """Finds how much of the pool each thin volume takes, and whether a container has one mounted."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import threading

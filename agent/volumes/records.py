@@ -1,7 +1,5 @@
 """Reads and writes `volume.json`, the record of each volume below one directory."""
 
-from __future__ import annotations
-
 import errno
 import json
 import re
@@ -61,7 +59,7 @@ class Records:
                 if kind not in (filesystems.XFS, filesystems.EXT4, filesystems.POOL):
                     raise ValueError(kind)
                 self._known[uid] = Record(namespace, name, kind, int(fields["size_bytes"]), int(fields["epoch"]))
-            except (ValueError, LookupError, TypeError):
+            except ValueError, LookupError, TypeError:
                 raise OSError(errno.EINVAL, f"{path} is damaged") from None
         return self._known[uid]
 

@@ -1,7 +1,5 @@
 """Gives the volumes of a cloned disk uids of their own, so that the fabric lists them beside the originals."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from dataclasses import replace

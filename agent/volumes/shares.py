@@ -3,8 +3,6 @@
 No helper program runs, so the node needs no package, and a password is in no file or command line.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

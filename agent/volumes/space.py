@@ -1,7 +1,5 @@
 """Computes how much of the node's disk its volumes may still take."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -17,8 +17,6 @@
 A directory is named by its uid only once the volume is complete, and is renamed before anything is deleted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -1,7 +1,5 @@
 """Adds to the scans of the volume store what only time shows: failing disks, repeated failures and idle volumes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

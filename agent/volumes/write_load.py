@@ -4,8 +4,6 @@ Each first write to a block takes a new one, so the fall of the free space shows
 twelve times the CPU time of reading that block in a round, and it fragments the file for good.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Runs the built-in worker in a replica, until SIGTERM."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -1,7 +1,5 @@
 """Runs the `ai` step: a chat completion of an OpenAI-compatible server, or of the mock provider."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

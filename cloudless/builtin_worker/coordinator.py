@@ -1,7 +1,5 @@
 """Connects the worker to the API, through the relay of its agent."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from pathlib import Path

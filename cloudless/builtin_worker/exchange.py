@@ -3,8 +3,6 @@
 It uses httpx's transport without its client, which would keep cookies from one task for the next.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import re
@@ -59,7 +57,7 @@ class Response:
         """Decodes the body with its charset or else UTF-8, and replaces invalid bytes."""
         try:
             return self.body.decode(self.charset, "replace")
-        except (LookupError, ValueError):
+        except LookupError, ValueError:
             return self.body.decode("utf-8", "replace")
 
     def failure(self, who: str, *, code: str = "", detail: str = "") -> Failed:

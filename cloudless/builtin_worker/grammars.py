@@ -1,8 +1,6 @@
 """Adapts a schema to servers that make a grammar of it, such as llama.cpp. The step checks each answer against the
 author's own schema, so a server may get one that allows more."""
 
-from __future__ import annotations
-
 import copy
 import re
 from typing import Any, Final

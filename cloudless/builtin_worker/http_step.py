@@ -1,7 +1,5 @@
 """Runs the `http` step, whose output has `status`, `headers` and `body`."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Sends OpenLineage run events. A run of a workflow is an OpenLineage run, and the parent of those of its steps."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Mapping
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Notifies users of a task, at a webhook or mail server that the workflow names. Coordinators serve `channel`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

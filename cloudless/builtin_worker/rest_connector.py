@@ -3,8 +3,6 @@
 The input has the connector's `request`, its expressions, and `secretKeys`: those that each of its fields may use.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

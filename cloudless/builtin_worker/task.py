@@ -1,7 +1,5 @@
 """Describes one attempt as an executor sees it. An executor returns the output, or raises `Failed`."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Leases built-in tasks and runs them concurrently."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Defines the settings of the ACME client, which gets the certificates of ingresses."""
 
-from __future__ import annotations
-
 import dataclasses
 import ipaddress
 from collections.abc import Mapping

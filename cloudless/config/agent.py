@@ -1,7 +1,5 @@
 """Defines the settings of the agent: `AgentConfig` and its sections."""
 
-from __future__ import annotations
-
 import dataclasses
 from pathlib import Path
 

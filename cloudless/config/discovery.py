@@ -1,7 +1,5 @@
 """Defines the settings for finding a coordinator whose address has changed."""
 
-from __future__ import annotations
-
 import dataclasses
 
 from cloudless.config import kinds

@@ -1,7 +1,5 @@
 """Declares settings as dataclass fields, and derives the flag, environment variable and file key of each."""
 
-from __future__ import annotations
-
 import dataclasses
 import typing
 from pathlib import Path

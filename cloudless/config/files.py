@@ -1,7 +1,5 @@
 """Reads the YAML settings file, and generates the example file that lists every setting."""
 
-from __future__ import annotations
-
 import typing
 from dataclasses import dataclass
 from pathlib import Path

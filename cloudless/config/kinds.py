@@ -3,8 +3,6 @@
 A check raises ValueError with the problem and the expected form, before the program has created or opened anything.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import math
 import re

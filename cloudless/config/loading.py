@@ -1,21 +1,17 @@
 """Loads a program's settings from flags, environment, file and defaults."""
 
-from __future__ import annotations
-
 import argparse
 import dataclasses
 import sys
 import typing
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from cloudless.build import version
 from cloudless.config.fields import leaves
 from cloudless.config.files import read_entries
 from cloudless.config.values import parse, show
-
-C = TypeVar("C")
 
 _PRECEDENCE = (
     "The order of precedence is flag, environment, file, default. Each setting has a flag, an environment variable "
@@ -23,7 +19,7 @@ _PRECEDENCE = (
 )
 
 
-def load(
+def load[C](
     cls: type[C],
     program: str,
     argv: Sequence[str],
@@ -89,13 +85,13 @@ def load(
     return config
 
 
-def from_environment(cls: type[C], environment: Mapping[str, str]) -> C:
+def from_environment[C](cls: type[C], environment: Mapping[str, str]) -> C:
     """Loads the configuration from environment variables alone. Raises InvalidArgument (BadSetting) as `load` does."""
     found = [leaf for leaf in leaves(typing.cast(type, cls)) if leaf.variable in environment]
     return build(cls, {leaf.attributes: parse(leaf, environment[leaf.variable], leaf.variable) for leaf in found})
 
 
-def overlaid(cls: type[C], path: Path, *, under: Mapping[str, object]) -> C:
+def overlaid[C](cls: type[C], path: Path, *, under: Mapping[str, object]) -> C:
     """Loads a flat configuration object from the YAML file `path`, with missing values taken from `under` (by
     attribute). Raises InvalidArgument (BadSetting) that names the file and what is wrong with it."""
     known = {leaf.path: leaf for leaf in leaves(typing.cast(type, cls))}
@@ -105,7 +101,7 @@ def overlaid(cls: type[C], path: Path, *, under: Mapping[str, object]) -> C:
     return build(cls, values)
 
 
-def build(cls: type[C], values: Mapping[tuple[str, ...], object], prefix: tuple[str, ...] = ()) -> C:
+def build[C](cls: type[C], values: Mapping[tuple[str, ...], object], prefix: tuple[str, ...] = ()) -> C:
     """Builds a configuration object from parsed values, keyed by attribute path."""
     hints = typing.get_type_hints(cls)
     arguments: dict[str, Any] = {}

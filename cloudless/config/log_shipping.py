@@ -1,7 +1,5 @@
 """Defines the agent's settings for sending replica output to the log archive, Loki or an OTLP collector."""
 
-from __future__ import annotations
-
 import dataclasses
 from pathlib import Path
 

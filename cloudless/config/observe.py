@@ -1,7 +1,5 @@
 """Defines the logging, metrics and tracing settings of all programs. `cloudlessctl` has no other settings."""
 
-from __future__ import annotations
-
 import dataclasses
 
 from cloudless.config import kinds

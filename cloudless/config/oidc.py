@@ -1,7 +1,5 @@
 """Defines the settings of the coordinator's login through an OpenID Connect provider."""
 
-from __future__ import annotations
-
 import dataclasses
 import ipaddress
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Defines the coordinator's settings for repair, scrubbing and garbage collection in the object store."""
 
-from __future__ import annotations
-
 import dataclasses
 
 from cloudless.config import kinds

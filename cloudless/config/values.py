@@ -1,7 +1,5 @@
 """Parses, validates and formats the values of settings."""
 
-from __future__ import annotations
-
 import typing
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Finds the settings in a YAML file. `files` imports it on first use, since a daemon may have no such file."""
 
-from __future__ import annotations
-
 import difflib
 import typing
 from collections.abc import Iterator

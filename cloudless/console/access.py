@@ -1,8 +1,6 @@
 """Adds a private device and returns its configuration, as `cloudlessctl access add` does. Its private key is not
 kept."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Annotated

@@ -1,7 +1,5 @@
 """Reports who the user is, what they may do, and which namespaces they can see."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Serves `/v1` for a session, with the routes and the JSON of the coordinator's gateway."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

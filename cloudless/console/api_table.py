@@ -1,8 +1,6 @@
 """Loads the API's HTTP routes and access rules. `cloudlessctl` cannot import the coordinator, which declares them, so
 `cloudless.dev.console_table` writes them to `api_table.json`."""
 
-from __future__ import annotations
-
 from functools import cache
 from pathlib import Path
 from typing import Final

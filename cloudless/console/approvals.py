@@ -1,7 +1,5 @@
 """Serves the page of an approval's answer link. Its requests have no session: the link's code is their credential."""
 
-from __future__ import annotations
-
 from aiohttp import web
 
 from cloudless.console.account import ask

@@ -1,12 +1,10 @@
 """Represents one request of a logged-in user, and reads and writes its JSON."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from aiohttp import web
@@ -16,8 +14,6 @@ from cloudless.console.guards import DATA_HEADERS
 from cloudless.console.host import Api, Host
 from cloudless.errors import CloudlessError, DeadlineExceeded, InvalidArgument, ResourceExhausted
 from cloudless.transcoding.statuses import REFUSAL_HEADERS, TOO_LARGE, status_of, words_of
-
-T = TypeVar("T")
 
 FORM_BYTES_MAX: Final = 16 * 1024
 LARGE_BYTES: Final = 32 * 1024  # larger messages are converted in a thread, so that the event loop goes on
@@ -74,12 +70,12 @@ def check_length(length: int, bytes_max: int, *, remedy: str = "") -> None:
         raise ResourceExhausted(f"the body is over the limit of {bytes_max} bytes", reason=TOO_LARGE, remedy=remedy)
 
 
-async def read_form(request: web.BaseRequest, cls: type[T], bytes_max: int = FORM_BYTES_MAX) -> T:
+async def read_form[T](request: web.BaseRequest, cls: type[T], bytes_max: int = FORM_BYTES_MAX) -> T:
     """Reads a size-limited JSON body, taking an empty one as `{}`, and decodes it into the class."""
     return decoded(await read_body(request, bytes_max) or b"{}", cls)
 
 
-def decoded(data: bytes | str, cls: type[T]) -> T:
+def decoded[T](data: bytes | str, cls: type[T]) -> T:
     """Decodes JSON as `cls`. Raises InvalidArgument (BadJson)."""
     try:
         return msgspec.json.decode(data, type=cls)

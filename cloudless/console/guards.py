@@ -1,7 +1,5 @@
 """Refuses requests that another site's page caused, and restricts what the console's own pages may do."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """Defines what the console needs from the program that serves it."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -29,7 +27,7 @@ class Api(Protocol):
         attempt."""
         ...
 
-    def stream(self, method: str, request: Any | AsyncIterator[Any]) -> AsyncGenerator[Any, None]:
+    def stream(self, method: str, request: Any | AsyncIterator[Any]) -> AsyncGenerator[Any]:
         """Yields the responses of a streaming RPC. Use `contextlib.aclosing`, which ends the call."""
         ...
 

@@ -1,7 +1,5 @@
 """Builds the command that joins a machine to the fabric, as `cloudlessctl join` prints it."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Annotated

@@ -1,7 +1,5 @@
 """Hosts the console of `cloudlessctl console`: on loopback, with one context's credential and one-time login keys."""
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import os
@@ -109,7 +107,7 @@ class LocalHost:
         with findings_to(on_finding):
             return await self.transport.call(call.service, method, request, **options)  # type: ignore[arg-type]
 
-    async def stream(self, method: str, request: object) -> AsyncGenerator[Any, None]:
+    async def stream(self, method: str, request: object) -> AsyncGenerator[Any]:
         stream = OpenStream(self.transport, rpcs()[method].service, method, request, timeout_ms=None)
         try:
             while (message := await stream.receive()) is not None:

@@ -1,7 +1,5 @@
 """Begins and ends sessions. Only these routes, those of `approvals` and the pages are served without one."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Annotated, Any, Final
 

@@ -1,8 +1,6 @@
 """Serves the object browser, and downloads from snapshots. Bodies are streamed, and a download is always an
 attachment."""
 
-from __future__ import annotations
-
 import json
 import time
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """Generates a new recovery key. The page registers it once the user has stored it."""
 
-from __future__ import annotations
-
 import json
 
 from aiohttp import web

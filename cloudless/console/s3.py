@@ -1,8 +1,6 @@
 """Sends requests to the fabric's S3 gateways, signed with an access key of the user. The key never reaches the
 browser."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import AsyncIterator, Mapping

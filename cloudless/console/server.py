@@ -1,7 +1,5 @@
 """Checks each request of the console, and passes it to its route."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 from collections.abc import Awaitable, Callable, Mapping

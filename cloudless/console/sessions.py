@@ -5,8 +5,6 @@ A browser sends a host's cookies to all its ports, so a workload on the same hos
 the CSRF token, which is in the storage of the console's origin. A script there cannot read the cookie.
 """
 
-from __future__ import annotations
-
 import base64
 import hmac
 import os
@@ -39,7 +37,7 @@ def unseal(secret: bytes, purpose: str, binding: str, sealed: str) -> str | None
     try:
         data = base64.urlsafe_b64decode(sealed + "==")
         return _cipher(secret, purpose, binding).decrypt(data[:_NONCE_BYTES], data[_NONCE_BYTES:], None).decode()
-    except (InvalidTag, ValueError):
+    except InvalidTag, ValueError:
         return None
 
 

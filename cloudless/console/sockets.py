@@ -1,11 +1,9 @@
 """Opens WebSockets, authenticates their first frame, and bounds their number."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final
 
 from aiohttp import WSMsgType, web
 
@@ -29,15 +27,12 @@ class Hello(Form, frozen=True):
     csrf_token: str
 
 
-H = TypeVar("H", bound=Hello)
-
-
 class Sockets:
     def __init__(self, host: Host) -> None:
         self._host = host
         self._open: dict[web.WebSocketResponse, str] = {}  # with their credentials
 
-    async def serve(
+    async def serve[H: Hello](
         self,
         request: web.BaseRequest,
         hello: type[H],

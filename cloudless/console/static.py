@@ -1,7 +1,5 @@
 """Serves the built pages. They hold no data of the fabric, and include the login page, so they need no session."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 from functools import cached_property

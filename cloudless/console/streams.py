@@ -1,7 +1,5 @@
 """Serves `/console/streams`: the watches and logs of one tab, on one WebSocket."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """Serves `/console/terminal`, which runs a command in a replica on a pseudo-terminal."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import aclosing

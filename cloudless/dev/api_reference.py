@@ -4,8 +4,6 @@ python -m grpc_tools.protoc -Iproto --include_imports --include_source_info --de
 python -m cloudless.dev.api_reference api.pb openapi.json api.md
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys

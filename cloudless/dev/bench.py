@@ -1,7 +1,5 @@
 """Supports the benchmarks with timing, result tables, and JSON output under `build/bench`."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Generates the blocking client from the asyncio client: `python -m cloudless.dev.blocking_client DIRECTORY`."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

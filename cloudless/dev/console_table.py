@@ -1,7 +1,5 @@
 """Generates `cloudless/console/api_table.json` from the coordinator's declarations."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import msgspec

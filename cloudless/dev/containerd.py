@@ -7,8 +7,6 @@ CONTAINERD_SERIES (1.6, 1.7 or 2) selects a containerd and runc that `scripts/un
 The default is the installed version.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import hashlib
@@ -135,7 +133,7 @@ class PrivateContainerd:
         """Returns the running daemon, or None."""
         try:
             pid, ticks = map(int, self._pid_file.read_text().split())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
         process = ProcessId(pid, ticks)
         return process if process.alive() else None
@@ -306,7 +304,7 @@ def _init_of(bundle: Path) -> ProcessId | None:
     """Returns the init process of a bundle's container, or None if it no longer runs."""
     try:
         pid = int((bundle / "init.pid").read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     process = ProcessId.of(pid)
     cgroup = _cgroup_of(bundle)

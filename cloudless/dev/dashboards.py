@@ -4,8 +4,6 @@
 every query against a real Prometheus that scrapes a running fabric.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

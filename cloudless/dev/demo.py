@@ -6,8 +6,6 @@ and three agents, each with its own identity, zone, containerd namespace, bridge
 the demo runs sandboxed processes instead of containers and reports that.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

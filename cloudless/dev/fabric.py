@@ -5,8 +5,6 @@ and listen on ephemeral loopback ports. They are recorded in `processes.json`, s
 demo-down`) can stop them.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import os

@@ -3,8 +3,6 @@
 Usage: python -m cloudless.dev.field_reference DOCS_DIRECTORY
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterable, Iterator, Mapping

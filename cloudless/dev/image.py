@@ -3,8 +3,6 @@
 Builds are reproducible: the same input gives the same digest on every machine.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

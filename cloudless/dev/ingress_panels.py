@@ -1,7 +1,5 @@
 """Defines the network dashboard's row about ingresses and their certificates."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.dev.panels import Panel

@@ -3,8 +3,6 @@
 Usage: python -m cloudless.dev.manifest_reference >docs/manifests.md
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterator

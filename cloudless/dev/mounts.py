@@ -1,7 +1,5 @@
 """Lists and removes mounts, for tools that must clean up completely."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import re

@@ -3,8 +3,6 @@
 It uses only features of Grafana 9 and later, so a dashboard can also be imported manually.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final

@@ -4,8 +4,6 @@ Debian's packages are only unpacked, because installing some of them starts a se
 `python -m cloudless.dev.peers NAME` unpacks those of a benchmark, or exits with a message if it cannot run here.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,12 +1,7 @@
 """Implements the polling loop behind `LocalFabric.wait_for` and the waits of the tests."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 TIMEOUT_S = 60.0
 
@@ -15,7 +10,7 @@ _POLL_S_MAX = 0.5  # a poll through cloudlessctl costs 10 to 200 ms of CPU, whic
 _SHOWN_CHARS_MAX = 4_000
 
 
-def poll(
+def poll[T](
     probe: Callable[[], T],
     holds: Callable[[T], object],
     *,

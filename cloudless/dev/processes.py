@@ -1,7 +1,5 @@
 """Identifies processes by pid and start time, because pids are reused."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select

@@ -1,7 +1,5 @@
 """Builds the queries that many panels share."""
 
-from __future__ import annotations
-
 from typing import Final
 
 RATE: Final = "[$__rate_interval]"

@@ -3,8 +3,6 @@
 Usage: python -m cloudless.dev.settings_reference
 """
 
-from __future__ import annotations
-
 import ast
 import itertools
 import re

@@ -1,7 +1,5 @@
 """Defines the Grafana dashboard of the object store."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.dev.panels import Dashboard, Panel, by_instance, stat

@@ -1,7 +1,5 @@
 """Generates `cloudless/api/rpc.py` from the coordinator's `Method` declarations. `scripts/proto` runs it."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from typing import Any, Final
@@ -15,8 +13,6 @@ _HEAD: Final = '''\
 
 # ruff: noqa
 # fmt: off
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from cloudless.api.methods import Paged, Streaming, Unary

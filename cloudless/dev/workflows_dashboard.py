@@ -1,8 +1,6 @@
 """Defines the Grafana dashboard of workflows. Counters are summed over coordinators; each coordinator has every
 gauge."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.dev.panels import Dashboard, Panel, stat

@@ -1,7 +1,5 @@
 """Runs `follow`, `deploy`, `fetch` or `apply`. Further arguments only tell the jobs of two commits apart."""
 
-from __future__ import annotations
-
 import logging
 import os
 import resource

@@ -1,7 +1,5 @@
 """Connects to the API, through the relay of the replica's agent."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Implements the containers before and after a build. They have the job's credential, and trust none of its output."""
 
-from __future__ import annotations
-
 import json
 import logging
 import os

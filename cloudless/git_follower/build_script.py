@@ -1,7 +1,5 @@
 """Generates the shell script that builds a commit's images with buildah, and hashes each image's inputs."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shlex

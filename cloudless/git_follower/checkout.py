@@ -1,7 +1,5 @@
 """Writes the files of a commit, and confines the parser to them. Nothing in a repository is trusted."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -1,7 +1,5 @@
 """Fetches and renders one commit, and applies it with its images."""
 
-from __future__ import annotations
-
 import errno
 import shutil
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Polls the repositories of a namespace's apps. It reports only changes, so an idle poll writes nothing."""
 
-from __future__ import annotations
-
 import logging
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Defines the names by which coordinators and agents know the follower and its build jobs."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.core.translated.compose_names import dns_label

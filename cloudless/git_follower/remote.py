@@ -1,7 +1,5 @@
 """Reads a branch or tag of a repository over HTTP, SSH or git's own protocol."""
 
-from __future__ import annotations
-
 import errno
 import re
 from collections.abc import Iterator, Mapping

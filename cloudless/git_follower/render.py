@@ -1,7 +1,5 @@
 """Renders a checkout into the resources of an app, as `compose up` does with a directory."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Builds the settings and secrets with which an app follows a repository, for the CLI and the console."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from cloudless.api.v1 import secret_pb2

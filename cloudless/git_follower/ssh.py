@@ -1,7 +1,5 @@
 """Provides SSH for dulwich, with a deploy key from memory and a pinned host key."""
 
-from __future__ import annotations
-
 import io
 import socket
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Neither system has a Python. The script fetches uv, which fetches one, and four 
 the script's digest; the script has those of the archive, uv and the packages; and uv has that of the Python.
 """
 
-from __future__ import annotations
-
 import functools
 import hashlib
 import io

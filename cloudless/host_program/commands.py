@@ -1,7 +1,5 @@
 """Implements the commands of `cloudless-host`. Each returns its exit status, and raises CloudlessError and OSError."""
 
-from __future__ import annotations
-
 import re
 import secrets
 import socket

@@ -1,7 +1,5 @@
 """Defines what the Linux guests of Lima and WSL have in common, and the scripts that run in them as root."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from abc import ABC, abstractmethod

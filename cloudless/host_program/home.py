@@ -1,7 +1,5 @@
 """Manages the program's directory on the host, and the records in it."""
 
-from __future__ import annotations
-
 import json
 import os
 from dataclasses import asdict, dataclass
@@ -39,7 +37,7 @@ class Home:
             return Installation(guest=record["guest"], node=record["node"])
         except FileNotFoundError:
             return None
-        except (ValueError, LookupError, TypeError):
+        except ValueError, LookupError, TypeError:
             raise Corrupt(
                 f"{path} is damaged, so the guest of this computer is unknown",
                 remedy="delete the guest with limactl or wsl, then delete that file",
@@ -52,7 +50,7 @@ class Home:
         """Returns what the service has last written about itself, or nothing."""
         try:
             return dict(_read(self.directory / "service.json"))
-        except (OSError, ValueError, TypeError):
+        except OSError, ValueError, TypeError:
             return {}
 
     def save_service_state(self, state: dict[str, object]) -> None:

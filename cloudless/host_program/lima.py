@@ -1,7 +1,5 @@
 """Runs the guest of a Mac: a Lima instance in plain mode, without mounts, port forwarding or guest agent."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Supports macOS, where the service is a launch agent, and the guest runs in Lima."""
 
-from __future__ import annotations
-
 import ctypes
 import functools
 import os

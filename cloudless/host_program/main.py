@@ -1,7 +1,5 @@
 """Lends this Mac or Windows PC to a Cloudless fabric, through a Linux guest that has none of its files."""
 
-from __future__ import annotations
-
 import argparse
 import platform
 import sys

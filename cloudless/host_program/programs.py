@@ -1,7 +1,5 @@
 """Runs the host's programs, and asks its owner."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

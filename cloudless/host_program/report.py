@@ -1,7 +1,5 @@
 """Measures the host for the agent in the guest, which reads the result from its `host_report_file`."""
 
-from __future__ import annotations
-
 import time
 import warnings
 from collections import deque
@@ -46,7 +44,7 @@ def power() -> tuple[str, int]:
     """Returns the source of power, and the battery's charge in percent or -1."""
     try:
         battery = psutil.sensors_battery()
-    except (OSError, RuntimeError):
+    except OSError, RuntimeError:
         return "unknown", -1
     if battery is None:
         return "mains", -1

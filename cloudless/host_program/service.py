@@ -4,8 +4,6 @@ One shell in the guest takes a line with each report, and answers with a line. W
 while such a process from Windows lasts.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import logging.handlers

@@ -1,7 +1,5 @@
 """Defines what the program needs from the host's operating system."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from pathlib import Path
 from typing import ClassVar, Final

@@ -1,8 +1,6 @@
 """Supports Windows, where the service starts from the user's Run key, without an administrator, and the guest runs in
 WSL."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Runs the guest of a Windows PC: a WSL 2 distribution without Windows' drives and programs."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 from typing import Final

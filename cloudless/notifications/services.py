@@ -1,7 +1,5 @@
 """Lists the services that a channel can use. Apprise knows many more; `text` has a form only for these."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Builds the message that a workflow sends about a task, or about the failure of a run."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 

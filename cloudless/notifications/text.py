@@ -3,8 +3,6 @@
 Messages quote names, errors and workflow inputs, which users other than the channel's owner choose.
 """
 
-from __future__ import annotations
-
 import html
 import json
 import re

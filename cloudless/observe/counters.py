@@ -1,19 +1,14 @@
 """Provides counters that are exported from zero, and a fast single-threaded counter for hot paths."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from typing import TypeVar
 
 from prometheus_client import REGISTRY, CollectorRegistry, Counter, Histogram
 from prometheus_client.metrics_core import CounterMetricFamily
 from prometheus_client.registry import Collector
 
-_Metric = TypeVar("_Metric", Counter, Histogram)
 
-
-def from_zero(metric: _Metric, *values: str) -> _Metric:
+def from_zero[Metric: (Counter, Histogram)](metric: Metric, *values: str) -> Metric:
     """Initialises the series of a single-label metric for these values. A series that starts with its first event
     shows no increase, so alerts would miss that event."""
     for value in values:

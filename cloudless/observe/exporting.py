@@ -6,8 +6,6 @@ while it is unreachable, spans are dropped, which is logged once. The standard v
 OTEL_RESOURCE_ATTRIBUTES and OTEL_SDK_DISABLED.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Provides a fast gauge for values that change with every write."""
 
-from __future__ import annotations
-
 from prometheus_client import Gauge
 
 

@@ -1,7 +1,5 @@
 """Provides a fast single-threaded histogram for hot paths."""
 
-from __future__ import annotations
-
 import time
 from bisect import bisect_left
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Measures event loop lag, which shows whether a process keeps up with its load."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import Final

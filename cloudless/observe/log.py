@@ -1,7 +1,5 @@
 """Configures structlog: JSON lines or human-readable text on stderr, with secrets redacted."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import re

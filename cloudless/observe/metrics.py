@@ -3,8 +3,6 @@
 It is built on asyncio streams, because two fixed GET paths do not need a web framework and the agent should stay small.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket
@@ -103,7 +101,7 @@ async def serve(
                 )
                 writer.close()
                 await writer.wait_closed()  # until the response is flushed
-        except (TimeoutError, asyncio.IncompleteReadError, asyncio.LimitOverrunError, OSError):
+        except TimeoutError, asyncio.IncompleteReadError, asyncio.LimitOverrunError, OSError:
             pass  # a peer that does not finish its request gets no answer
         finally:
             in_flight -= 1

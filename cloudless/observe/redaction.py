@@ -8,8 +8,6 @@ backslashes. The text is checked as written and with its escapes decoded. Any ru
 counts, which also finds values that were truncated, split or escaped in an unknown way.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -4,8 +4,6 @@ An agent knows a replica's secrets and the passwords in its spec. A coordinator 
 them again, because agents of earlier releases did not. `test_replica_text.py` lists the readers of such text.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from functools import cached_property, lru_cache

@@ -9,8 +9,6 @@ SDK is not imported. Spans hold names, ids and numbers, but never manifest conte
 them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

@@ -3,8 +3,6 @@
 A step that needs a choice, an edit, or work on a machine has no action.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator, Mapping
 from datetime import UTC, datetime

@@ -3,8 +3,6 @@
 Only a client that has asked each coordinator can run these checks, so they are no rules of `find_problems`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """Runs all rules that decide what is a problem."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final
 

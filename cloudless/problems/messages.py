@@ -1,7 +1,5 @@
 """Converts problems to the API's messages."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Defines a problem, and the facts from which problems are found."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Sequence
 from dataclasses import dataclass

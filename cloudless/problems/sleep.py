@@ -3,8 +3,6 @@
 The test is whether the device sleeps at all, not whether it sleeps at this hour: bedtimes and weekends vary too much.
 """
 
-from __future__ import annotations
-
 from itertools import groupby
 from typing import Final
 

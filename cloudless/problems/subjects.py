@@ -1,7 +1,5 @@
 """Adds to each problem what a page needs: a name that users know, its app, and its actions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any

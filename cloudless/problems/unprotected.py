@@ -3,8 +3,6 @@
 The problems, `backup status` and the last line of `compose up` all use these words.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 

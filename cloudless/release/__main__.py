@@ -1,7 +1,5 @@
 """Builds, checks and signs releases. docs/upgrades.md#releases describes them."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

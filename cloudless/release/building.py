@@ -4,8 +4,6 @@ Unsigned files lie in `build/release/DIGEST`, and releases in `dist/VERSION-SERI
 are in the checkout, or else in the user's cache directory, which also has the packages and tools that builds share.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

@@ -4,8 +4,6 @@ A wheel carries those files in `cloudless/release/carried`, so that every instal
 setup.py reads this module before the package is installed, so it imports only the standard library.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from pathlib import Path

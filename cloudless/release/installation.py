@@ -10,8 +10,6 @@ An installation without root has the same files in `~/.local/lib/cloudless-agent
 The updater of one release and the daemons of another share these files, so fields are only added, each with a default.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterable, Mapping, Sequence
@@ -146,7 +144,7 @@ class Installation:
         """Returns the upgrade record; an empty one if the file is missing or damaged. Raises OSError."""
         try:
             return msgspec.json.decode((self.programs / "upgrade.json").read_bytes(), type=Record)
-        except (FileNotFoundError, msgspec.DecodeError):
+        except FileNotFoundError, msgspec.DecodeError:
             return Record()
 
     def save(self, record: Record) -> None:

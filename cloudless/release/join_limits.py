@@ -1,7 +1,5 @@
 """Finds the devices on which the command of `cloudlessctl join` cannot work, and the ports that it opens there."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final

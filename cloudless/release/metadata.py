@@ -12,8 +12,6 @@ Expiry is not checked. A release must still install after years in a fabric, and
 signed order of releases prevents a rollback instead. python-tuf is imported on first use, to keep the daemons small.
 """
 
-from __future__ import annotations
-
 import hashlib
 import platform
 import re
@@ -198,7 +196,7 @@ def load(directory: Path) -> Release:
         try:
             with (directory / name).open("rb") as file:
                 return file.read(METADATA_BYTES_MAX + 1)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             raise _unsigned(f"{directory} has no {name}") from None
 
     return parse(root=read(ROOT), targets=read(TARGETS))
@@ -266,7 +264,7 @@ def _metadata(data: bytes, role: str, source: str) -> Metadata[Any]:
         signed = metadata.signed
         if metadata.signed_bytes and signed.type == role and type(signed.version) is int and signed.version < 2**63:
             return metadata
-    except (DeserializationError, SerializationError):
+    except DeserializationError, SerializationError:
         pass
     raise _malformed(f"{source} is not TUF {role} metadata")
 

@@ -1,7 +1,5 @@
 """Names the parts of a bundle, and the roles and Python distributions that need each."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

@@ -4,8 +4,6 @@ The first installation trusts the release's own key. Later ones need the pinned 
 unless root on the device allows otherwise.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

@@ -3,8 +3,6 @@
 The key file holds the private key and every root that it or an earlier key signed, so one file is a whole backup.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os
@@ -71,7 +69,7 @@ def load_key(path: Path) -> Key:
             return key
     except FileNotFoundError:
         raise NotFound(f"there is no release key at {path}", reason="NoReleaseKey", remedy=remedy) from None
-    except (ValueError, LookupError, TypeError, AttributeError, metadata.ReleaseRefused):
+    except ValueError, LookupError, TypeError, AttributeError, metadata.ReleaseRefused:
         pass
     raise InvalidArgument(f"{path} is not a release key", reason="BadReleaseKey", remedy=remedy)
 
@@ -163,7 +161,7 @@ def _next_serial(key: Key) -> int:
     record = key.path.with_suffix(".serial")
     try:
         last = int(record.read_text())
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         last = 0
     serial = max(last + 1, int(time.time()))
     write_private(record, b"%d\n" % serial)

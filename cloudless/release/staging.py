@@ -9,8 +9,6 @@
 The checks here only refuse early: the updater repeats them all. Every method blocks, and can raise OSError.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os

@@ -6,8 +6,6 @@ addresses and without the newer checksum headers, which not every server accepts
 without which a bucket with Object Lock refuses it.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import functools
@@ -296,12 +294,12 @@ class S3Directory:
             raise FailedPrecondition(
                 f"{failed}: {cause}", reason="EndpointUntrusted", remedy="provide the CA certificate of the endpoint"
             ) from None
-        except (exceptions.ParamValidationError, exceptions.InvalidRegionError, ValueError):
+        except exceptions.ParamValidationError, exceptions.InvalidRegionError, ValueError:
             # Omit their text, which may quote a header with the access key.
             raise FailedPrecondition(
                 f"{failed}: the bucket name, region or access key is malformed", reason="BadDestination"
             ) from None
-        except (parsers.ResponseParserError, KeyError):
+        except parsers.ResponseParserError, KeyError:
             raise FailedPrecondition(
                 f"{failed}: the response is not from an S3 server", reason="NotS3", remedy=_NOT_S3
             ) from None

@@ -1,7 +1,5 @@
 """Tests whether a bucket can hold snapshots, and whether deleting them frees space."""
 
-from __future__ import annotations
-
 import contextlib
 import secrets
 from typing import Any, Final

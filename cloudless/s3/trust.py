@@ -1,8 +1,6 @@
 """Collects the CAs that may certify an S3 gateway: the fabric's, or for `storage.s3_certificate_file` any trusted
 one."""
 
-from __future__ import annotations
-
 import ssl
 
 from cloudless.host.tls_clients import client_context

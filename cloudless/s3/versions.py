@@ -1,7 +1,5 @@
 """Reads what a bucket with versions or Object Lock has kept of objects that were deleted or overwritten."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

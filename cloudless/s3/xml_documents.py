@@ -4,8 +4,6 @@ ElementTree cannot be used on its own: it copies a namespace's URI, of any lengt
 and attributes no meaning, so this parser drops both.
 """
 
-from __future__ import annotations
-
 from typing import Final, NoReturn
 from xml.etree.ElementTree import Element, TreeBuilder
 from xml.parsers import expat

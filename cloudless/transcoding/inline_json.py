@@ -1,7 +1,5 @@
 """Maps string fields named `NAME_json`, which hold JSON text, to HTTP fields NAME with that JSON as their value."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from functools import cache

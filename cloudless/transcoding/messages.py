@@ -6,8 +6,6 @@ its lowerCamelCase form. Fields of `options` and `metadata` need no prefix: `?na
 Fields that hold JSON text are inline: see `inline_json`.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import json
@@ -143,7 +141,7 @@ def _value(field: FieldDescriptor, name: str, text: str) -> object:
     parse, kind = _PARSERS.get(field.cpp_type, (_integer, "an integer"))
     try:
         return parse(field, text)
-    except (ValueError, KeyError, binascii.Error):
+    except ValueError, KeyError, binascii.Error:
         raise InvalidArgument(f"{name} must be {kind}, not {text[:100]!r}", reason="BadValue") from None
 
 

@@ -1,7 +1,5 @@
 """Defines the HTTP routes of RPCs, and looks them up by path."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Maps an error to an HTTP status and body."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

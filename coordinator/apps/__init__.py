@@ -13,8 +13,6 @@ Clients render an app's source into native resources. The coordinator reads no s
 but that of the off-site target, which an administrator sets.
 """
 
-from __future__ import annotations
-
 import random
 from functools import partial
 from typing import TYPE_CHECKING, Final

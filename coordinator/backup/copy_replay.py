@@ -1,7 +1,5 @@
 """Applies the log of a recovery copy to its base backup, during a restore (`restore`)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import closing
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Decides whether a backup covers the current fabric, and when a change requires an early backup."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ copied to a temporary file at the state's entry, and streamed from there. While 
 or a snapshot, the tables may contain later committed entries as well.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping

@@ -5,8 +5,6 @@
 Several coordinators may share a directory. Each touches only its own files.
 """
 
-from __future__ import annotations
-
 import io
 import re
 import shutil
@@ -169,7 +167,7 @@ def holds(path: Path, made: Contents, *, or_newer: bool) -> bool:
     Blocks."""
     try:
         info, identity = _read_identity(path)
-    except (Corrupt, OSError):
+    except Corrupt, OSError:
         return False
     if or_newer and info.index > made.info.index:
         return identity.get(_ROOT) == made.identity.get(_ROOT)

@@ -6,8 +6,6 @@ The proof is an index of the later history (`cloudless.backups.control_plane.his
 - A node shows the lease that the recovered coordinator signed. Without a valid signature, only its session is refused.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Finds the copies of an earlier state that a coordinator keeps beside its log. Every function blocks."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from cloudless.backups.control_plane import file_format as backup

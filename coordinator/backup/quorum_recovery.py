@@ -13,8 +13,6 @@ backup and restores that in place. `control_plane.recovery` writes the request; 
 If a start is interrupted at any point, the next one completes the recovery.
 """
 
-from __future__ import annotations
-
 import hashlib
 from contextlib import ExitStack
 from pathlib import Path

@@ -27,8 +27,6 @@ out. The restore is refused while they run (`cluster.stale_members`). If they re
 removed and exit (`cluster.membership`).
 """
 
-from __future__ import annotations
-
 import shutil
 import time
 from contextlib import closing, suppress

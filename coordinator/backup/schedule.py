@@ -4,8 +4,6 @@ The next backup time is derived from the newest file, so restarts cause no extra
 newest backup is still current. An important change (`coverage`) brings the next backup forward.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from dataclasses import dataclass

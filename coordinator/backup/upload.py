@@ -4,15 +4,13 @@ It compares the directory with the bucket, so a restart or a failure causes only
 backups.
 """
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextlib
 import threading
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import structlog
 from prometheus_client import Counter
@@ -31,7 +29,6 @@ UPLOADS: Final = from_zero(
     "uploaded", "present", "failed",
 )  # fmt: skip
 RETRY_DELAY_S_MIN: Final = 30.0
-T = TypeVar("T")
 
 log = structlog.get_logger(__name__)
 
@@ -124,7 +121,7 @@ class BackupUploads:
         UPLOADS.labels("present" if present else "uploaded").inc()
 
 
-async def in_daemon_thread(work: Callable[[], T]) -> T:
+async def in_daemon_thread[T](work: Callable[[], T]) -> T:
     """Runs `work` in a daemon thread. The loop's threads are joined at exit, so a hanging endpoint would block that."""
     done: concurrent.futures.Future[T] = concurrent.futures.Future()
 

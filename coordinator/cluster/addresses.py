@@ -3,8 +3,6 @@
 Agents, users and join tokens get their addresses from here, at the time of each request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Keeps the administrators' names in the data directory, for `user restore-access`, which has no other access."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable

@@ -4,8 +4,6 @@ The certificate is valid for two years, and only `ca/root.key` can renew it. If 
 coordinator needs it briefly; the others adopt the new certificate from the chain that this coordinator presents.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import KW_ONLY, dataclass, field

@@ -3,8 +3,6 @@
 Each round compares the state with the CA's directory, so the rotation resumes after any restart or leader change.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -5,8 +5,6 @@ acknowledged since. Two processes with one id count as one voter, and an outdate
 members count on. Either can lose acknowledged writes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -56,7 +54,7 @@ def _look_for_second(config: CoordinatorConfig) -> None:
     try:
         addresses = [str(address) for address in json.loads(_path(config).read_bytes())]
         trust_domain = trust_domain_of(load_certificate(root))
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return
     for address in addresses:
         if who_listens(root, trust_domain, address) == config.id:

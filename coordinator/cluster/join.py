@@ -15,8 +15,6 @@
 Each step is idempotent, so the next start completes a join that was interrupted at any point.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -24,7 +22,7 @@ import shutil
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import grpc.aio
 import structlog
@@ -74,7 +72,6 @@ _LOG_FILE: Final = "log-begun"
 _JOINED: Final = "joined"
 _CALL_TIMEOUT_S: Final = 15.0
 _CENSUS_TIMEOUT_S: Final = 3.0
-T = TypeVar("T")
 
 log = structlog.get_logger(__name__)
 
@@ -168,7 +165,7 @@ def remembered_others(config: CoordinatorConfig) -> tuple[str, ...]:
     """Returns the peers' addresses that were stored last; empty if they cannot be read."""
     try:
         return tuple(map(str, json.loads((directory(config) / _OTHERS_FILE).read_bytes())))
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return ()
 
 
@@ -308,7 +305,7 @@ async def _fetch_identity(addresses: Sequence[str], credentials: Credentials) ->
     return {file.path: file.content for file in answer.files}
 
 
-async def first_answer(
+async def first_answer[T](
     addresses: Iterable[str],
     credentials: Credentials,
     ask: Callable[[Any, dict[str, Any]], Awaitable[T]],
@@ -448,7 +445,7 @@ async def _check_health(stub: health_pb2_grpc.HealthStub, options: dict[str, obj
     return await stub.Check(health_pb2.HealthCheckRequest(), **options)
 
 
-async def _retry(
+async def _retry[T](
     event: str, work: Callable[[], Awaitable[T]], *, of: str, jitter: Callable[[], float], also: tuple[str, ...] = ()
 ) -> T:
     """Retries a call to other coordinators with backoff. `also`: further error reasons to retry."""

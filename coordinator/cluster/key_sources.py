@@ -3,8 +3,6 @@
 No error message quotes a source's output, or a setting that may be a pasted key.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

@@ -3,8 +3,6 @@
 A key is accepted only if it yields the check value in the state, so a wrong key never encrypts anything.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import os

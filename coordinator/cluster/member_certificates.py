@@ -3,8 +3,6 @@
 A rotation uses them to find the dependents of the old root, and to recognise members that return after its retirement.
 """
 
-from __future__ import annotations
-
 import asyncio
 from itertools import islice
 from typing import Final

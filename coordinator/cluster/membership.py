@@ -3,8 +3,6 @@
 It completes the join, rediscovers the other coordinators while there is no leader, and detects its own removal.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any, Final

@@ -4,8 +4,6 @@ The successor is a learner, and gets the log as any learner does. This coordinat
 exchanges itself for the successor in one entry. It makes all connections itself, and needs no client.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping

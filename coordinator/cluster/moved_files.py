@@ -1,7 +1,5 @@
 """Copies the files that the log does not contain to a successor. A transfer resumes, and is checked by its digest."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

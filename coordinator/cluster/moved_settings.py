@@ -1,7 +1,5 @@
 """Decides which of a coordinator's settings its successor needs. Pure."""
 
-from __future__ import annotations
-
 import json
 from functools import reduce
 from pathlib import Path

@@ -4,8 +4,6 @@ A coordinator is ready once it has applied everything that was acknowledged befo
 knows a leader. It republishes its record whenever the log's copy differs.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final

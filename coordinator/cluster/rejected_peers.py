@@ -4,8 +4,6 @@ They cover unauthenticated clients, nodes, and coordinators that claim another's
 cause rejections, so the events written to the log are rate-limited.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from dataclasses import dataclass

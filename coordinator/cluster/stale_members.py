@@ -3,8 +3,6 @@
 Otherwise a restore could create two fabrics with one identity, and nodes would follow whichever they reach.
 """
 
-from __future__ import annotations
-
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial

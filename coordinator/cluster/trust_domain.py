@@ -1,7 +1,5 @@
 """Reads the trust domain from the CA in the data directory when the settings do not specify one."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Final
 

@@ -8,13 +8,11 @@ as soon as leadership is lost. Proposals carry the term, so the log rejects plan
 function is pure and never waits; everything that can fail or wait is in this module.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import random
 from collections.abc import Callable, Iterable
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 import structlog
 from opentelemetry import trace
@@ -63,10 +61,6 @@ class Key(Protocol):
     def __hash__(self) -> int: ...
 
 
-S = TypeVar("S")
-K = TypeVar("K", bound="Key")
-
-
 class Plan(Protocol):
     @property
     def commands(self) -> tuple[Any, ...]:
@@ -80,12 +74,12 @@ class Plan(Protocol):
         ...
 
 
-Reconcile = Callable[[S, K, int, int], Plan]
+type Reconcile[S, K] = Callable[[S, K, int, int], Plan]
 """(state, key, now_ms, seed) -> plan. Pure; an exception is a bug, and is retried with backoff. `now_ms` is the time of
 the fabric (`Store.now_ms`)."""
 
 
-class ReconcileLoop(LeaderLoop, Generic[S, K]):
+class ReconcileLoop[S, K: Key](LeaderLoop):
     """Reconciles one kind of key. Event loop only."""
 
     def __init__(
@@ -152,7 +146,7 @@ class ReconcileLoop(LeaderLoop, Generic[S, K]):
             self._queue.mark(key)
 
 
-class _WorkQueue(Generic[S, K]):
+class _WorkQueue[S, K: Key]:
     """Holds the dirty keys and the timers of one term."""
 
     def __init__(self, owner: ReconcileLoop[S, K]) -> None:

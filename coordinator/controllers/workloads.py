@@ -1,7 +1,5 @@
 """Connects the workload reconciler of `core` to the generic loop, and exports scheduling metrics."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Mapping
 from functools import cache

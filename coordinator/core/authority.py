@@ -1,7 +1,5 @@
 """Defines the replicated state of CA rotation, and finds the members that depend on a root that is being replaced."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Annotated, Final

@@ -1,20 +1,16 @@
 """Implements a persistent log that keeps only its newest entries. An append does not copy it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import field
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from cloudless.core.quick import quick_frozen
-
-T = TypeVar("T")
 
 _PART: Final = 1024  # entries per part; the last part may have fewer
 
 
 @quick_frozen
-class BoundedLog(Generic[T]):
+class BoundedLog[T]:
     """Holds an immutable sequence of the last `limit` entries, oldest first.
 
     A log shares its parts with the logs that it was derived from. An append writes past the end of all of them, and

@@ -1,20 +1,15 @@
 """Defines how a command is declared to the state machine. `fsm.registry` collects the declarations."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass
-from typing import Generic, TypeVar
 
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
 
-C = TypeVar("C", bound=Command)
-
 
 @dataclass(frozen=True, slots=True)
-class CommandType(Generic[C]):
+class CommandType[C: Command]:
     """Declares a command for the field of `RaftEntry.command` in log.proto whose message has the same name as `cls`."""
 
     cls: type[C]

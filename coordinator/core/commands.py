@@ -5,8 +5,6 @@ The proposer puts times, ids and random numbers into the command, because apply 
 `fsm.log_entry` encodes commands, and a `CommandType` declares each one's apply function and log schema.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from typing import Annotated, Final

@@ -1,7 +1,5 @@
 """Implements a persistent cache of recent responses by request id, for deduplication. An append does not copy it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

@@ -6,8 +6,6 @@ earlier attempt may exist (`Entry.since_index`), so all members agree on whether
 Wall clocks are used only for periods that a coordinator did not observe; their times come from the events in the state.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 from typing import Final

@@ -10,20 +10,18 @@ that declares its commands.
 Only entries of log schema 15 or later may emit changes: an older member has no tables.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from cloudless.core.quick import quick_frozen
 
 SNAPSHOT_SCHEMA: Final = 9  # the snapshot schema of a state whose log has changed rows
 
-Row: TypeAlias = tuple[Any, ...]  # one value for each column, in their order; never None
-RowKey: TypeAlias = tuple[Any, ...]  # one value per key column; a bound may be a prefix
+type Row = tuple[Any, ...]  # one value for each column, in their order; never None
+type RowKey = tuple[Any, ...]  # one value per key column; a bound may be a prefix
 
 _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,62}")
 
@@ -107,7 +105,7 @@ class DeleteRange:
     limit: int = 0
 
 
-RowChange: TypeAlias = PutRow | AppendRow | DeleteRow | DeleteRowUnlessNewer | DeleteRange
+type RowChange = PutRow | AppendRow | DeleteRow | DeleteRowUnlessNewer | DeleteRange
 
 
 def columns_of(record: Any, **renamed: str) -> dict[str, type]:

@@ -16,8 +16,6 @@ The module is pure: every call receives both clocks. Nothing is stored; a restar
 and the times in the log and snapshot.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

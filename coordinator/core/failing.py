@@ -1,7 +1,5 @@
 """Distinguishes a replica that keeps failing from one that is still starting."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

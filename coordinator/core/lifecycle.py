@@ -7,8 +7,6 @@
 Only the coordinator sets Pending, Assigned and Lost; nodes never report them.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.core.model import NodeState as N

@@ -1,9 +1,7 @@
 """Finds the records that name something, such as the workloads of an app or the ingresses of a host."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from cloudless.changes.links import AUDIENCE, UNOWNED, Link, links_of, used_by
 from cloudless.changes.owners import KINDS
@@ -11,7 +9,7 @@ from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.table import Key, Table
 from cloudless.core.model import WorkloadRecord
 
-_Record: TypeAlias = tuple[str, str, str]  # a kind as in a manifest, a namespace and a name
+type _Record = tuple[str, str, str]  # a kind as in a manifest, a namespace and a name
 
 INDEXED: Final = {kind.lower(): kind for kind in (*KINDS, "App", "SnapshotSchedule", AUDIENCE)}  # by `Table.kind`
 _NONE: Final = frozenset[Link]()

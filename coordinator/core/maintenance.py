@@ -3,8 +3,6 @@
 Each class has the fields of its message in repair.proto.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.state import State

@@ -1,7 +1,5 @@
 """Describes the outcome of a log entry: the result for its proposer, and the objects that changed."""
 
-from __future__ import annotations
-
 from cloudless.core.quick import quick_frozen
 
 

@@ -1,11 +1,9 @@
 """Provides the apply functions of a kind that is only stored. Their messages are replicated state and must not
 change."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import expect_revision
@@ -13,11 +11,9 @@ from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
 from cloudless.errors import NotFound, ResourceExhausted
 
-R = TypeVar("R")
-
 
 @dataclass(frozen=True, slots=True)
-class PlainKind(Generic[R]):
+class PlainKind[R]:
     """Stores and deletes the records of one kind. They have `metadata`, `spec`, `revision`, `created_at_ms` and
     `updated_at_ms`. The reasons of its errors follow from its nouns: `ServiceAccountNotFound`,
     `TooManyServiceAccounts`."""

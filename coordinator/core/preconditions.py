@@ -1,7 +1,5 @@
 """Implements optimistic concurrency for apply functions. The messages are replicated state and must not change."""
 
-from __future__ import annotations
-
 from typing import Final, Protocol
 
 from cloudless.errors import Conflict

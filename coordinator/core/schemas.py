@@ -5,8 +5,6 @@ different versions agree on which entries they understand. `versions` keeps a co
 supports its schema. From schema 17 on, field declarations determine the schema (`cloudless.core.since`).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.commands import (

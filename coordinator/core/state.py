@@ -4,11 +4,9 @@ A `State` is immutable. Each `with_*` method returns a new state that shares all
 reference. Map iteration order is arbitrary; code whose result depends on order must iterate over sorted keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import field
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 
 from cloudless.changes.owners import is_owned
 from cloudless.coordinator.core.bounded_log import BoundedLog
@@ -42,8 +40,8 @@ EVENTS_MAX: Final = 10_000
 RESULTS_MAX: Final = 50_000
 NEVER_MS: Final = 2**63 - 1
 
-WorkloadKey: TypeAlias = tuple[str, str]  # (namespace, name)
-Ids: TypeAlias = Map[str, bool]  # a set: the values are all True
+WorkloadKey = tuple[str, str]  # (namespace, name)
+type Ids = Map[str, bool]  # a set: the values are all True
 
 _INDEXES: Final = (
     "replicas_by_node",
@@ -60,8 +58,6 @@ _INDEXES: Final = (
     "links",
 )
 
-K = TypeVar("K")
-R = TypeVar("R")
 
 _NO_RECORDS: Final[Map[Key, Any]] = Map()
 
@@ -181,7 +177,7 @@ class State:
             links=LinkIndex.empty(),
         )
 
-    def table(self, record_type: type[R]) -> Map[Key, R]:
+    def table[R](self, record_type: type[R]) -> Map[Key, R]:
         """Returns the records of a registered kind, by namespace and name; see `Table`."""
         contents = self.tables.get(record_type)
         return _NO_RECORDS if contents is None else contents.records
@@ -326,7 +322,7 @@ class State:
     def with_coordinator(self, coordinator: Coordinator) -> State:
         return replace(self, coordinators=self.coordinators.set(coordinator.id, coordinator))
 
-    def with_table(
+    def with_table[R](
         self, table: Table[R], records: Map[Key, R], *, epoch: int, changed: Iterable[Key] | None = None
     ) -> State:
         """Replaces a table's contents. Empty tables are dropped, so that a state equals its restored snapshot.
@@ -496,12 +492,12 @@ def _listed(index: Map[WorkloadKey, bool], key: WorkloadKey, wanted: bool) -> Ma
     return index.set(key, True) if wanted else index.delete(key)
 
 
-def _add(index: Map[K, Ids], key: K, member: str) -> Map[K, Ids]:
+def _add[K](index: Map[K, Ids], key: K, member: str) -> Map[K, Ids]:
     members: Ids = index.get(key) or Map()
     return index.set(key, members.set(member, True))
 
 
-def _discard(index: Map[K, Ids], key: K, member: str) -> Map[K, Ids]:
+def _discard[K](index: Map[K, Ids], key: K, member: str) -> Map[K, Ids]:
     """Returns the index without the member, and without the key if its set becomes empty."""
     members = index[key].delete(member)
     return index.set(key, members) if members else index.delete(key)

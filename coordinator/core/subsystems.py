@@ -4,8 +4,6 @@ A subsystem is a package of the coordinator whose `__init__` declares a `SUBSYST
 registries load its modules by name. Its `core` package is pure, and every layer may import it.
 """
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass

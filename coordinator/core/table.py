@@ -1,18 +1,14 @@
 """Defines how a resource kind is stored. `fsm.registry` collects the declarations, and snapshots follow from them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any
 
 from cloudless.coordinator.core.persistent import Map
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 
-R = TypeVar("R")
-
-Key: TypeAlias = tuple[str, str]  # (namespace, name); the namespace of a fabric-wide resource is empty
+Key = tuple[str, str]  # (namespace, name); the namespace of a fabric-wide resource is empty
 
 
 def _own_metadata(record: Any) -> Metadata:
@@ -20,12 +16,12 @@ def _own_metadata(record: Any) -> Metadata:
     return metadata
 
 
-def _with_own_revision(record: R, revision: int) -> R:
+def _with_own_revision[R](record: R, revision: int) -> R:
     return replace(record, revision=revision)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
-class Table(Generic[R]):
+class Table[R]:
     """Declares the records of one kind, by namespace and name. Read them with `State.table(record type)`; write them
     with `Transition.put` and `Transition.remove`.
 
@@ -70,7 +66,7 @@ class Table(Generic[R]):
 
 
 @dataclass(frozen=True, slots=True)
-class TableContents(Generic[R]):
+class TableContents[R]:
     table: Table[R]
     records: Map[Key, R]
     epoch: int

@@ -1,7 +1,5 @@
 """Maps a node to the topology keys and values that specs refer to."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

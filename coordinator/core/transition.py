@@ -1,9 +1,7 @@
 """Collects the writes, changes and events of one log entry while it is applied."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from cloudless.coordinator.core.disk_table import RowChange
 from cloudless.coordinator.core.outcome import ApplyResult, Change
@@ -14,8 +12,6 @@ from cloudless.core.model import Coordinator, Event, JoinToken, Node, Replica, S
 from cloudless.core.quick import replace
 from cloudless.core.spec import Metadata
 from cloudless.errors import FailedPrecondition, NotFound
-
-R = TypeVar("R")
 
 _DESCRIPTION_MAX: Final = 1024
 _METADATA_MAX: Final = 256
@@ -134,24 +130,24 @@ class Transition:
         self.state = self.state.with_coordinator(replace(coordinator, revision=self.index))
         self._touch(Change("coordinator", coordinator.id))
 
-    def put(self, table: Table[R], record: R) -> None:
+    def put[R](self, table: Table[R], record: R) -> None:
         """Stores the record with this entry's index as its revision, and records the change."""
         namespace, name = key = table.key(record)
         self.rewrite(table, self.state.table(table.record).set(key, table.with_revision(record, self.index)), key)
         self._touch(Change(table.kind, name, namespace))
 
-    def remove(self, table: Table[R], key: Key) -> None:
+    def remove[R](self, table: Table[R], key: Key) -> None:
         """Deletes a record, which must exist."""
         namespace, name = key
         self.rewrite(table, self.state.table(table.record).delete(key), key)
         self._touch(Change(table.kind, name, namespace, deleted=True))
 
-    def rewrite(self, table: Table[R], records: Map[Key, R], *changed: Key) -> None:
+    def rewrite[R](self, table: Table[R], records: Map[Key, R], *changed: Key) -> None:
         """Replaces all records without new revisions or watch events. Only for changes that the API does not show.
         `changed` names the records whose metadata or spec differs."""
         self.state = self.state.with_table(table, records, epoch=self.state.epoch(table.record), changed=changed)
 
-    def set_epoch(self, table: Table[R], epoch: int) -> None:
+    def set_epoch[R](self, table: Table[R], epoch: int) -> None:
         self.state = self.state.with_table(table, self.state.table(table.record), epoch=epoch, changed=())
 
     def emit(

@@ -8,8 +8,6 @@ The fabric's `level` never falls: a coordinator that would lower it is rejected 
 member can therefore only underestimate the level, which is safe.
 """
 
-from __future__ import annotations
-
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.schemas import (

@@ -1,7 +1,5 @@
 """Announces this coordinator over mDNS, if it listens on a LAN."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib

@@ -4,8 +4,6 @@ Apart from the fence after a recovery, this is the only case in which a coordina
 The address is the source of the node's last authenticated session; nothing that a node or a user states can change it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -3,8 +3,6 @@
 A member that still reaches another one introduces itself (`raft/connections.py`), and needs none of this.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection
 

@@ -1,7 +1,5 @@
 """Keeps the addresses that this coordinator advertises current while its machine's address changes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

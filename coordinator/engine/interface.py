@@ -5,8 +5,6 @@ conformance and fault suite runs against all of them (`test/conformance/test_eng
 know which one is in use; `engine_factory` selects it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path

@@ -4,8 +4,6 @@ The Raft engine stores its configuration in snapshots and in its own entries (`r
 This module reads only the ids.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Sequence
 from typing import Final

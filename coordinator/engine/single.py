@@ -1,7 +1,5 @@
 """Implements the single-member engine: an entry is committed once it is on the local disk."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Implements the disk storage that the single and Raft engines share: the log and snapshots in one directory."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 Entries that are proposed during a transaction are batched into the next transaction.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from collections import deque

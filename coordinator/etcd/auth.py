@@ -1,7 +1,5 @@
 """Authenticates to etcd with a user name and password. The token is sent with each call until etcd rejects it."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any, Final

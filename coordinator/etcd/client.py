@@ -4,13 +4,11 @@ It uses gRPC's asynchronous client for the few RPCs that the engine needs. Calls
 and move to the next endpoint after a call without a response.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import grpc
 import grpc.aio
@@ -39,7 +37,6 @@ if TYPE_CHECKING:
 
 stubs: Any = rpc_pb2_grpc  # the generated stubs have no type annotations
 log = structlog.get_logger(__name__)
-T = TypeVar("T")
 
 CALL_S: Final = 3.0
 MESSAGE_BYTES_MAX: Final = 64 * 2**20
@@ -123,7 +120,7 @@ class EtcdClient:
     def endpoint(self) -> str:
         return self._endpoints[self._at % len(self._endpoints)]
 
-    async def at_any(self, work: Callable[[], Awaitable[T]]) -> T:
+    async def at_any[T](self, work: Callable[[], Awaitable[T]]) -> T:
         """Runs the idempotent `work`, retrying on Unavailable with one attempt per endpoint. Raises the errors of
         `work`; Unavailable only from the last attempt."""
         for _ in self._endpoints[1:]:

@@ -4,8 +4,6 @@ Compaction affects the whole etcd cluster, and a client whose watch was briefly 
 resume. It is therefore delayed, unless snapshots follow each other so fast that etcd could fill up.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from typing import Final

@@ -6,8 +6,6 @@ any index that agents and clients have seen, as it does after a restore (ADR 001
 of an empty log.
 """
 
-from __future__ import annotations
-
 import functools
 import json
 import zlib

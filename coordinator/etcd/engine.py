@@ -6,8 +6,6 @@ index (`consistency_check`) and the on-disk tables (`table_parts`). The log depe
 of coordinators.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import zlib

@@ -9,8 +9,6 @@ PREFIX snapshots/INDEX-NONCE/PART    the snapshot's body, in parts
 PREFIX snapshots/INDEX-NONCE/tPART   the on-disk tables that go with it, in compressed parts
 """
 
-from __future__ import annotations
-
 import json
 import struct
 import zlib
@@ -71,7 +69,7 @@ class SnapshotPointer:
     def decode(cls, value: bytes) -> SnapshotPointer:
         try:
             return cls(**json.loads(value))
-        except (TypeError, ValueError, RecursionError):
+        except TypeError, ValueError, RecursionError:
             raise _damaged("the snapshot pointer") from None
 
 

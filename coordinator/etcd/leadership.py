@@ -6,8 +6,6 @@ Clock rates that differ by more than a tenth cannot corrupt the log: leader-only
 compares it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

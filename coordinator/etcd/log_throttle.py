@@ -1,7 +1,5 @@
 """Throttles the log lines that repeat while etcd is unreachable or full, which can last for hours."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

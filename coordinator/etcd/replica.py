@@ -1,7 +1,5 @@
 """Keeps this member's replica of the log in etcd: loads it at start, watches it, and applies it in order."""
 
-from __future__ import annotations
-
 import asyncio
 import zlib
 from collections import OrderedDict

@@ -1,7 +1,5 @@
 """Stores a snapshot in etcd: first its parts, then one transaction that points to it and deletes the covered log."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import nullcontext
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Stores a copy of the on-disk tables in etcd with each snapshot, compressed and in parts, and fetches it."""
 
-from __future__ import annotations
-
 import functools
 import zlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Presents the state, and the effect of a command on it, as the planner's input."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 

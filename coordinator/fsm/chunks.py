@@ -4,14 +4,10 @@ Parsing or writing 150 MB in one call holds the GIL for half a second. The wire 
 is the concatenation of its fields (https://protobuf.dev/programming-guides/encoding/#last-one-wins).
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable, Iterator
 from itertools import islice
-from typing import Any, Final, TypeVar
-
-K = TypeVar("K")
+from typing import Any, Final
 
 _SORT_KEYS: Final = 2000  # keys sorted per call
 
@@ -69,7 +65,7 @@ def _varint(data: bytes, at: int) -> tuple[int, int]:
             raise ValueError(f"a number of more than ten bytes at offset {at}")
 
 
-def in_order(keys: Iterable[K]) -> Iterator[K]:
+def in_order[K](keys: Iterable[K]) -> Iterator[K]:
     """Sorts the keys in small runs and merges them: one sort of a million keys would hold the GIL too long."""
     remaining: Any = iter(keys)
     runs: list[Any] = []

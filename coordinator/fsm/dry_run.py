@@ -5,8 +5,6 @@ Nodes are assumed to obey at once: assigned replicas become ready, and stopping 
 when a plan waits. Rebalancing is left out, because it runs periodically and is not a consequence of the command.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

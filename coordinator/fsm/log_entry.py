@@ -1,7 +1,5 @@
 """Encodes and decodes log entries: a command with its actor, time and request id."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Union
 
 from google.protobuf.message import DecodeError

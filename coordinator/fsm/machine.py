@@ -5,8 +5,6 @@ Members that apply the same entries hold identical states. The text of a refusal
 change after a release.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.access.core.quotas.writes import check_quotas

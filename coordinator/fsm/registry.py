@@ -1,7 +1,5 @@
 """Collects every command and table: those in `fsm.apply`, and those in the `state` modules of the subsystems."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final, Union
 

@@ -4,8 +4,6 @@ A large snapshot takes seconds and is processed in a background thread. Both fun
 chunk, so that the caller can yield the GIL.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterator
 from itertools import islice

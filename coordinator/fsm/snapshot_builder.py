@@ -2,10 +2,8 @@
 `State.validate` checks that both ways produce the same indexes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from cloudless.coordinator.core.bounded_log import BoundedLog
 from cloudless.coordinator.core.dedup_cache import DedupCache
@@ -27,8 +25,6 @@ from cloudless.coordinator.workloads.core.records import resources
 from cloudless.core.model import Coordinator, Event, JoinToken, Node, Replica, User, WorkloadRecord
 from cloudless.core.overlay.subnets import blocks, group_of, is_full
 from cloudless.core.spec import ResourceAmounts, WorkloadType
-
-R = TypeVar("R")
 
 
 class StateBuilder:
@@ -97,7 +93,7 @@ class StateBuilder:
     def add_coordinator(self, coordinator: Coordinator) -> None:
         self._coordinators[coordinator.id] = coordinator
 
-    def add_table(self, table: Table[R], records: Iterable[R], *, epoch: int) -> None:
+    def add_table[R](self, table: Table[R], records: Iterable[R], *, epoch: int) -> None:
         """Adds more records to a table. An epoch of 0 leaves the epoch unchanged."""
         if table not in self._records:
             self._records[table] = Map[Key, R]().mutate()

@@ -1,7 +1,5 @@
 """Computes the leader's metrics about the off-site snapshots of buckets."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterator, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Computes the leader's metrics about the certificates of ingresses."""
 
-from __future__ import annotations
-
 import heapq
 from collections import Counter
 from collections.abc import Iterator, Mapping

@@ -4,8 +4,6 @@ They are computed at scrape time from a snapshot, yielding to the event loop, so
 block no requests. Only the leader exports them, so sums over all coordinators are correct.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import math

@@ -1,7 +1,5 @@
 """Serves `/metrics` to a remote Prometheus over mutual TLS, for users who may read all namespaces."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Computes the leader's metrics about volume snapshots, standbys and transfers."""
 
-from __future__ import annotations
-
 import heapq
 from collections import Counter
 from collections.abc import Iterator, Mapping

@@ -14,8 +14,6 @@ Endpoints and policies reach the nodes through the coordinator's `sessions`. On 
 `agent.overlay` and `agent.ingress`.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from cloudless.coordinator.core.subsystems import Loop, Subsystem

@@ -1,7 +1,5 @@
 """Infers the address at which clients reach a node from the source address of its session."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.core.state import State
 from cloudless.core.syntax.host_names import parse_address
 

@@ -8,8 +8,6 @@ the rest of the coordinator runs in between. Datagrams that overflow the kernel'
 treat as congestion.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import time

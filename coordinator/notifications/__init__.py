@@ -5,8 +5,6 @@ core       pure: the records, when a problem is an alert, what each channel is d
 channels   the channels in the state and the API, one attempt to send a message, and the outward heartbeat
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from cloudless.coordinator.core.subsystems import Loop, Subsystem

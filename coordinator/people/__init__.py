@@ -1,8 +1,6 @@
 """Manages users' invitations, passwords, second factors and removal. It is above the subsystems whose records a removal
 ends or names."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from cloudless.coordinator.core.subsystems import Loop, Subsystem

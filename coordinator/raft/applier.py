@@ -1,7 +1,5 @@
 """Applies committed entries to the host in log order, and installs the snapshots that replace them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Coroutine

@@ -7,8 +7,6 @@ about to return. A single writer always waits for just one iteration, however lo
 iteration is fast enough to look idle.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -11,8 +11,6 @@ The table file is a copy made for the transfer, so it is at least as new as the 
 the snapshot file is sent alone. Earlier releases accept that form, and no row is written while a member runs one.
 """
 
-from __future__ import annotations
-
 import struct
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Caches the newest log entries in memory, for up-to-date followers and for the applier."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from cloudless.coordinator.wal.record import LogEntry

@@ -5,8 +5,6 @@ chunk must therefore transfer within the timeouts, which makes it small on a slo
 timeouts are longer, and larger chunks make up for the wait for each acknowledgement.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 BYTES_MIN: Final = 8 * 2**10

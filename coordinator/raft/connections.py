@@ -1,7 +1,5 @@
 """Decides which members this member keeps connections to."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -5,8 +5,6 @@ writes the new records to disk as one group, and applies committed entries. A tu
 the event loop, and its result returns as an event.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import threading

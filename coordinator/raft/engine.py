@@ -9,8 +9,6 @@ proposals, forwarding, reads, membership_changes    requests that callers wait f
 replication, snapshots, connections                 traffic to other members
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

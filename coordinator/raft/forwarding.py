@@ -1,7 +1,5 @@
 """Forwards a follower's proposals to the leader in batches. The leader responds with their log positions."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass

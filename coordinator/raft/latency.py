@@ -1,7 +1,5 @@
 """Estimates the typical latency of the disk and of the links to other members, for adaptive timeouts."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

@@ -7,11 +7,9 @@ Request ids (Forward, ChangeRequest, ReadRequest) start at a random value, becau
 A response to the previous process can still arrive, and would be matched with the wrong request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from cloudless.coordinator.raft.core.messages import Message
 
@@ -66,7 +64,7 @@ class ChangeResponse:
     leader: str = ""
 
 
-AnyMessage: TypeAlias = Message | Forward | ForwardResponse | ChangeRequest | ChangeResponse
+AnyMessage = Message | Forward | ForwardResponse | ChangeRequest | ChangeResponse
 
 
 class Transport(Protocol):

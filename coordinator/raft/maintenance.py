@@ -1,7 +1,5 @@
 """Runs a member's periodic tasks: expiring requests, measuring latency, and the leader's housekeeping."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """Handles membership changes on any member: the leader performs them, and the others forward them to it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """Defines the Raft replication metrics. Those that all engines share are in `engine.single`."""
 
-from __future__ import annotations
-
 from prometheus_client import Counter, Gauge
 
 ELECTIONS = Counter("cloudless_raft_elections_total", "Elections in which this member was a candidate.")

@@ -1,7 +1,5 @@
 """Defines the options of `open_raft`, in addition to the parts that every engine gets."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

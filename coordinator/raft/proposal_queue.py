@@ -1,7 +1,5 @@
 """Drains queued proposals: appends them while this member is the leader, and otherwise forwards them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass

@@ -7,8 +7,6 @@ can be committed after that entry, because only logs that contain it win electio
 it was fenced to its term.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

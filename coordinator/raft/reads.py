@@ -1,7 +1,5 @@
 """Serves linearizable reads (§6.4): finds the index that this member must apply before it responds."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """Builds the core's initial state from this member's disk."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final

@@ -4,8 +4,6 @@ A message that only advances the commit index is delayed briefly, because the ne
 the index too. With one sequential writer, this saves two of three messages.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from collections import deque

@@ -1,7 +1,5 @@
 """Tracks this member's role, and notifies listeners when it gains or loses leadership."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from cloudless.coordinator.raft.core.model import Role, State

@@ -4,8 +4,6 @@ Each chunk is acknowledged before the next is sent. All file I/O runs outside th
 heartbeats wait for a snapshot. A copy of the on-disk tables travels with it (`bundle`).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
@@ -269,7 +267,7 @@ class SnapshotReceiver:
             if snapshot.term != chunk.last_term:
                 raise Corrupt(f"snapshot {chunk.index} has term {snapshot.term}, not {chunk.last_term}")
             await self.install(snapshot, chunk, effect.leader)
-        except (Corrupt, ValueError):
+        except Corrupt, ValueError:
             self.storage.snapshots.reject(chunk.index)
             raise
         SNAPSHOTS_INSTALLED.inc()

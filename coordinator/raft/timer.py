@@ -1,7 +1,5 @@
 """Schedules the core's next Tick."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ Only one group is in flight at a time. If the disk is full, the failed group and
 and are retried. No message that depends on them is sent meanwhile. Any other disk error is fatal.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence

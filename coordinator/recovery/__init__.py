@@ -4,8 +4,6 @@ keys      the public part of the recovery key, in the state and the API
 copies    the leader's loop, which encrypts a backup and the log since then, and ships them to nodes and the bucket
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.subsystems import Subsystem

@@ -9,8 +9,6 @@ The log only lists a release, and backups do not contain its files. The coordina
 verifies a release against the key that it pinned.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from cloudless.coordinator.core.subsystems import Loop, Subsystem

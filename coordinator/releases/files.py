@@ -3,8 +3,6 @@
 A file gets its name only after its digest was checked. Until then it is `.FILE`, from which a transfer resumes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

@@ -1,12 +1,10 @@
 """Defines the RBAC rules of `Method` declarations: which callers may make a call, with which role, in which
 namespaces."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.rpc.call import ANONYMOUS, Principal
@@ -21,7 +19,7 @@ WORKER: Final = "worker"  # the caller kind of the built-in worker's replicas
 FOLLOWER: Final = "follower"  # that of the replicas that follow git repositories and build their images
 API: Final = "/cloudless.api.v1."
 
-Namespaces: TypeAlias = Callable[[Any], Iterable[str] | None]
+type Namespaces = Callable[[Any], Iterable[str] | None]
 
 
 class Named(Protocol):

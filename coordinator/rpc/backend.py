@@ -1,12 +1,10 @@
 """Defines `Backend`, the handlers' access to the store and the rest of the coordinator, and their shared checks."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from cloudless.aio.clock import Clock
 from cloudless.changes import planner
@@ -43,8 +41,6 @@ from cloudless.errors import Conflict, InvalidArgument, from_code
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.tokens import TokenSigner
 from cloudless.release.staging import Staging
-
-S = TypeVar("S")
 
 _ATTEMPTS: Final = 5
 
@@ -132,7 +128,7 @@ class Backend:
             await self.store.propose(replace(update, expected_revision=None), actor=call.caller.actor)
         return result
 
-    def merged(self, kind: str, metadata: Metadata, spec: S) -> tuple[Metadata, S]:
+    def merged[S](self, kind: str, metadata: Metadata, spec: S) -> tuple[Metadata, S]:
         """Returns the metadata and spec that a put stores (see `planner.merged`). Call it before the policies are
         asked."""
         intent = intent_of(current().request) if self.staged is None else self.staged()

@@ -1,7 +1,5 @@
 """Finds a call's bearer token (RFC 6750), and the verifier for its form."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 

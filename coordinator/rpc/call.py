@@ -1,7 +1,5 @@
 """Holds the state of one call, and its authenticated caller."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final, NamedTuple

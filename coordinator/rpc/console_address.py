@@ -1,7 +1,5 @@
 """Finds the address of the console, for links in messages."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.rpc.backend import Backend
 
 

@@ -4,8 +4,6 @@ Trailers: `cloudless-error` (the error code), `cloudless-reason` (the specific c
 `cloudless-remedy-bin` (a suggested fix in UTF-8, if there is one) and `cloudless-request-id`.
 """
 
-from __future__ import annotations
-
 import grpc
 import grpc.aio
 import structlog

@@ -1,7 +1,5 @@
 """Wraps grpcio's server with a timeout for unary requests and a shutdown that loses no response."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any, Final

@@ -10,8 +10,6 @@ releases. It is valid while the token is usable, and cannot enrol a device. Each
 only the first line matters, so unauthenticated clients reach no HTTP parser.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib

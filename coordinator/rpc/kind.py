@@ -4,10 +4,8 @@ A kind subclasses `KindHandlers`, sets its class attributes, and overrides the s
 its RPCs, routes and response fields follow from its entry in `cloudless.resources.KINDS`.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterable
-from typing import Any, ClassVar, Generic, Literal, Protocol, TypeVar
+from typing import Any, ClassVar, Literal, Protocol
 
 from google.protobuf.descriptor import ServiceDescriptor
 from google.protobuf.message import Message
@@ -34,10 +32,6 @@ from cloudless.core.violations import Violation
 from cloudless.errors import NotFound
 from cloudless.resources import KINDS, Kind
 
-R = TypeVar("R")  # the stored record
-S = TypeVar("S")  # the record's spec
-T = TypeVar("T")
-
 
 class PutRequest(Protocol):
     metadata: spec_pb2.Metadata
@@ -57,7 +51,7 @@ class WatchRequest(ListRequest, Protocol):
     from_revision: int
 
 
-class KindHandlers(BaseHandlers, Generic[R, S]):
+class KindHandlers[R, S](BaseHandlers):  # R is the stored record, and S its spec
     service: ClassVar[ServiceDescriptor]
     table: Table[R]
     noun: ClassVar[str]  # the kind's name in error messages, such as "config map"
@@ -185,7 +179,7 @@ class KindHandlers(BaseHandlers, Generic[R, S]):
         for a message with fields that the record lacks."""
         return lambda record: to_proto(self.with_status(state, record), self._message_type)
 
-    async def compute(self, share: str, function: Callable[[], T]) -> T:
+    async def compute[T](self, share: str, function: Callable[[], T]) -> T:
         """Runs the rendering of a record or a page. A kind whose status is expensive uses the work pool."""
         return function()
 

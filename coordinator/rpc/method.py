@@ -1,7 +1,5 @@
 """Defines how an RPC is declared. `registry` collects the declarations; an RPC without one is not served."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Mapping
 from dataclasses import KW_ONLY, dataclass, field

@@ -1,7 +1,5 @@
 """Finds the lineage of a credential that the current call makes."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.access.core import lineage
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.authority import certificate_id, recorded

@@ -4,8 +4,6 @@ One connection per coordinator carries the subscription and all relayed channels
 certificate is renewed or the peer's address changes; the old connection closes with its last stream.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Sequence
 from typing import Any, Final
@@ -94,17 +92,17 @@ class GrpcPeers:
     def ids(self) -> Sequence[str]:
         return [other.id for other in self._directory.others() if other.api_addresses]
 
-    def observe(self, coordinator_id: str) -> AsyncGenerator[member_pb2.ObserveResponse, None]:
+    def observe(self, coordinator_id: str) -> AsyncGenerator[member_pb2.ObserveResponse]:
         return self._stream(coordinator_id, lambda connection: connection.stub.Observe(member_pb2.ObserveRequest()))
 
     def copy_release(
         self, coordinator_id: str, request: release_pb2.CopyReleaseRequest
-    ) -> AsyncGenerator[release_pb2.CopyReleaseResponse, None]:
+    ) -> AsyncGenerator[release_pb2.CopyReleaseResponse]:
         return self._stream(coordinator_id, lambda connection: connection.releases.CopyRelease(request))
 
     def copy_usage_history(
         self, coordinator_id: str, request: usage_pb2.CopyUsageHistoryRequest
-    ) -> AsyncGenerator[usage_pb2.CopyUsageHistoryResponse, None]:
+    ) -> AsyncGenerator[usage_pb2.CopyUsageHistoryResponse]:
         return self._stream(coordinator_id, lambda connection: connection.usage.CopyUsageHistory(request))
 
     async def use_artifact(
@@ -131,7 +129,7 @@ class GrpcPeers:
             await connection.end()
         return answer
 
-    async def _stream(self, coordinator_id: str, start: Callable[[_Connection], Any]) -> AsyncGenerator[Any, None]:
+    async def _stream(self, coordinator_id: str, start: Callable[[_Connection], Any]) -> AsyncGenerator[Any]:
         """Yields the responses of a streaming call to a peer, translates its errors, and cancels it after."""
         connection = self._connection(coordinator_id)
         connection.begin()

@@ -10,8 +10,6 @@ should be a coroutine function only if it has to wait or needs the result, becau
 message, or a GrpcMessageStream if the client streams. The response is a message, or None if the server streams.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import aclosing

@@ -4,17 +4,14 @@ A node cancels a pull when its channel closes. A download would resume, but a lo
 failure would never be seen.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Hashable
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 
 from cloudless.aio.tasks import TaskSet, cancel_all
 
-T = TypeVar("T")
-Fetch: TypeAlias = Callable[[Callable[[str], None]], Coroutine[Any, Any, T]]  # its argument gets the progress
+type Fetch[T] = Callable[[Callable[[str], None]], Coroutine[Any, Any, T]]  # its argument gets the progress
 
 _ABANDONED_S: Final = 150.0  # longer than any pause between the calls of a git follower or a build job
 _PULLS_MAX: Final = 1024
@@ -35,7 +32,7 @@ class PullsAhead:
         self._pulls: dict[Hashable, _Pull] = {}
         self._tasks = TaskSet()
 
-    async def wait(self, key: Hashable, fetch: Fetch[T], *, timeout_s: float) -> T | str:
+    async def wait[T](self, key: Hashable, fetch: Fetch[T], *, timeout_s: float) -> T | str:
         """Starts or joins the pull. Returns its result, or else its progress, which may be empty."""
         pull = self._pulls.get(key) or self._start(key, fetch)
         if pull.expiry is not None:

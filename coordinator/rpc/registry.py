@@ -1,7 +1,5 @@
 """Collects every RPC, from `services` and from the `api` module of each subsystem's packages."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 from typing import Final
 

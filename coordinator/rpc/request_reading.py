@@ -1,9 +1,7 @@
 """Converts and validates requests. A large request may have millions of parts, so it is read in the work pool."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from google.protobuf.message import Message
 
@@ -12,13 +10,11 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.errors import ResourceExhausted
 from cloudless.transcoding.statuses import TOO_LARGE
 
-T = TypeVar("T")
-
 SMALL_BYTES: Final = 1024  # a part can be as small as two bytes, yet take 30 microseconds to convert and validate
 PARTS_MAX: Final = 200_000  # each part takes hundreds of bytes once it is converted
 
 
-async def read(request: Any, function: Callable[..., T], *args: Any) -> T:
+async def read[T](request: Any, function: Callable[..., T], *args: Any) -> T:
     """Calls `function(request, *args)`, which must be pure. Raises ResourceExhausted (TooLarge, SlowDown)."""
     if (size_bytes := request.ByteSize()) <= SMALL_BYTES:
         return function(request, *args)

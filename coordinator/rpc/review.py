@@ -1,7 +1,5 @@
 """Passes each write to the planner, raises its refusals, and sends the caller its other findings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import fields, replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Runs the two gRPC listeners: the API listener (certificate or token) and the enrollment listener (no credential)."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Sequence

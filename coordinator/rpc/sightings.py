@@ -1,7 +1,5 @@
 """Remembers in memory when this coordinator last accepted each credential of a user."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -4,13 +4,11 @@ The handlers validate and admit each write as they would alone, and see the effe
 sees them as one change.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections.abc import Awaitable, Callable, Mapping
 from functools import cache
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from google.protobuf.message_factory import GetMessageClass
 
@@ -30,8 +28,6 @@ from cloudless.coordinator.rpc.method import Method, Servicer
 from cloudless.coordinator.rpc.review import accepted, intent_of, report
 from cloudless.coordinator.store.store import Store
 from cloudless.errors import Conflict, NotFound
-
-T = TypeVar("T")
 
 _ATTEMPTS: Final = 4
 
@@ -119,7 +115,7 @@ def _methods() -> Mapping[str, tuple[Servicer, Method]]:
     return {method.name: (servicer, method) for servicer in servicers for method in servicer.methods}
 
 
-async def transact(
+async def transact[T](
     backend: Backend,
     write: Callable[[Stage], Awaitable[T]],
     *,
@@ -153,7 +149,7 @@ async def transact(
                 await planned.write(command, suffix=f"{suffix}/{number}")
             batch = Batch.of(staged for staged in commands if not isinstance(staged, alone))
             await planned.write(NoOp() if is_retry else batch, suffix=suffix)
-        except (Conflict, NotFound):
+        except Conflict, NotFound:
             if attempt == _ATTEMPTS - 1:
                 raise
         else:

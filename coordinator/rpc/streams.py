@@ -1,17 +1,12 @@
 """Adapts the two directions of a gRPC call to one MessageStream, for the session hub and streaming handlers."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 import grpc
 from prometheus_client import Counter
 
 from cloudless.errors import Unavailable
-
-Out = TypeVar("Out")
-In = TypeVar("In")
 
 MESSAGES = Counter("cloudless_grpc_messages_total", "Messages on gRPC streams.", ["direction"])
 _RECEIVED = MESSAGES.labels("received")
@@ -22,7 +17,7 @@ _SENT = MESSAGES.labels("sent")
 BROKEN: Final = (grpc.RpcError, grpc.aio.BaseError, asyncio.InvalidStateError)
 
 
-class GrpcMessageStream(Generic[Out, In]):
+class GrpcMessageStream[Out, In]:
     """Adapts a server-side call. One task sends at a time and one receives at a time.
 
     `peek` looks at the first message without consuming it, so that authorization can read the request. Closing makes

@@ -5,8 +5,6 @@ port. The proxy relays each connection to a Unix socket in a private directory. 
 a call uses to look up the client's address and certificate.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import socket

@@ -4,8 +4,6 @@ Workloads are validated by `cloudless.core.rules.validation`. Apply functions re
 invariants depend on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

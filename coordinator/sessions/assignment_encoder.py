@@ -4,8 +4,6 @@ A list of messages is encoded as the concatenation of its items. An unchanged as
 is neither encoded nor sent again. The signature covers the whole set in either case.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from cloudless.api.v1 import session_pb2

@@ -6,8 +6,6 @@ coordinator without a leader renews nothing: to a node, a fabric without quorum 
 its own renewal phase, which spreads out the renewals of nodes that connected together.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from typing import Final

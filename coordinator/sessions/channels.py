@@ -7,8 +7,6 @@ A node that is connected to another coordinator is reached through it: `RemoteCh
 other.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from abc import abstractmethod

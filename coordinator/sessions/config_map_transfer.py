@@ -5,8 +5,6 @@ parts. Every part shows the node that its coordinator is alive, so a slow link d
 session.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator
 from typing import Final

@@ -4,8 +4,6 @@ If a node has a session both here and on another coordinator, the most recent re
 left behind a connection that only looks alive.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

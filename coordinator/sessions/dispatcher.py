@@ -3,8 +3,6 @@
 One entry can affect thousands of sessions, so they are notified in small batches.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Callable, Mapping, Sequence

@@ -3,11 +3,9 @@
 `core.health.duplicate_identity` makes the decision. An agent that reconnects keeps its instance id and is not affected.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import structlog
 from prometheus_client import Counter
@@ -38,7 +36,7 @@ _NODES_MAX: Final = 1_000  # nodes whose last event is remembered
 CONFLICTS: Final = Counter("cloudless_identity_conflicts_total", "Agents refused because their identity is in use.")
 
 
-Contender: TypeAlias = AgentSession | RemoteSession
+type Contender = AgentSession | RemoteSession
 
 
 class IdentityConflicts:

@@ -1,7 +1,5 @@
 """Records denied egress connections as events, rate-limited so that no replica can fill the log."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.aio.clock import Clock

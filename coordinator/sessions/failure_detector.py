@@ -6,8 +6,6 @@ Leases are local to the leader and use its monotonic clock; only transitions are
 so an agent that moves to another coordinator within the grace period never counts as unreachable.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from collections.abc import Callable, Iterable, Mapping

@@ -3,8 +3,6 @@
 `volumes.core.generations` makes the decisions.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Derives the heartbeat interval from the fabric's size and this coordinator's load."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from statistics import median_low

@@ -6,8 +6,6 @@ coordinators, `peer_sessions` tracks the nodes that are connected elsewhere, so 
 decisions cover every node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import secrets
@@ -73,7 +71,7 @@ class _NoPeers:
     def ids(self) -> Sequence[str]:
         return ()
 
-    async def observe(self, coordinator_id: str) -> AsyncGenerator[member_pb2.ObserveResponse, None]:
+    async def observe(self, coordinator_id: str) -> AsyncGenerator[member_pb2.ObserveResponse]:
         """Raises `Unavailable`, because there is no other coordinator."""
         raise Unavailable(f"there is no coordinator {coordinator_id}", reason="CoordinatorUnknown")
         yield  # an async generator
@@ -315,7 +313,7 @@ class SessionHub:
         """Returns the ids of the nodes that have a session here."""
         return frozenset(self._sessions)
 
-    def observe(self) -> AsyncGenerator[member_pb2.ObserveResponse, None]:
+    def observe(self) -> AsyncGenerator[member_pb2.ObserveResponse]:
         """Streams the status of the local sessions to a subscribing coordinator."""
         return self._announcer.observe()
 

@@ -4,8 +4,6 @@ There is no index of which node has which blob. Connected nodes are queried a fe
 first, and their responses are cached briefly. Queries use the session hub's channels and do not depend on gRPC.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -6,8 +6,6 @@ version when it connects, and receives nothing if that version is current.
 A node that joins a large fabric gets a partial map instead, with the peers that it asks for (`MapView`).
 """
 
-from __future__ import annotations
-
 import hashlib
 import heapq
 from collections import deque

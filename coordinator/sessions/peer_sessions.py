@@ -11,8 +11,6 @@ The module does not depend on gRPC: `Peers` is a thin adapter in production and 
 Messages carry ages instead of timestamps, so clocks need not agree; the receiver converts them to its monotonic clock.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing
@@ -55,7 +53,7 @@ class Peers(Protocol):
         """Returns the ids of the other current members that can be reached."""
         ...
 
-    def observe(self, coordinator_id: str) -> AsyncGenerator[member_pb2.ObserveResponse, None]:
+    def observe(self, coordinator_id: str) -> AsyncGenerator[member_pb2.ObserveResponse]:
         """Subscribes to a coordinator's sessions (MemberService.Observe) until closed. Raises CloudlessError on
         failure."""
         ...
@@ -368,7 +366,7 @@ class Announcer:
         for subscription in self._subscriptions:
             subscription.due.set()
 
-    async def observe(self) -> AsyncGenerator[member_pb2.ObserveResponse, None]:
+    async def observe(self) -> AsyncGenerator[member_pb2.ObserveResponse]:
         """Yields the reports for one subscriber, until `close`. A slow reader gets fewer updates."""
         subscription = _Subscription()
         self._subscriptions[subscription] = None

@@ -4,8 +4,6 @@ A record is written with each transition of its node, and otherwise every few ho
 second, so that thousands of nodes cause no burst.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 import structlog

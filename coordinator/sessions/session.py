@@ -5,8 +5,6 @@ due: the latest acknowledgement, the latest assignments, and channel requests. T
 the node's reports to the log. The tasks exchange only latest values, so no queue grows when one of them is slow.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence

@@ -5,8 +5,6 @@ none is left. The session's reader never waits for it. Pending reports are keyed
 while the log is slow.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence

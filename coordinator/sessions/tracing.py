@@ -1,7 +1,5 @@
 """Adds a node's assignments, and its reports on them, to the traces that caused them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """Writes a node's volume report to the log, as `status_recorder` does for its replicas."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Final
 

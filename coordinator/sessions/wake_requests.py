@@ -1,7 +1,5 @@
 """Turns the nodes' reports of waiting connections into wake-ups."""
 
-from __future__ import annotations
-
 import structlog
 
 from cloudless.aio.tasks import TaskSet, cancel_all

@@ -13,8 +13,6 @@ logs     keeps the logs of replicas in a bucket, and reads them together with th
 docs/architecture.md follows one object from a PUT to its deletion.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from cloudless.coordinator.core.subsystems import Loop, Subsystem

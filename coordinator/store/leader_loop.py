@@ -4,8 +4,6 @@ It owns the term, the wait between two steps, the delay after a failure, and shu
 and never asks the store about leadership; `test_leader_loop.py` enforces that.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 from abc import ABC, abstractmethod

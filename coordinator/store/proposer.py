@@ -4,8 +4,6 @@ A retry has the same bytes and therefore the same request id. However often it i
 it once and returns the first response.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -5,19 +5,16 @@ serving: the state is immutable and is encoded in a thread. A failed snapshot is
 without it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import KW_ONLY, dataclass
-from typing import Generic
 
 import structlog
 from prometheus_client import Counter, Gauge, Histogram
 
 from cloudless.coordinator.engine.interface import ConsensusEngine, RunBlocking
-from cloudless.coordinator.wal.machine import Machine, S
+from cloudless.coordinator.wal.machine import Machine
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.core.quick import quick_frozen
 from cloudless.errors import Corrupt, DiskFull, Unavailable
@@ -31,7 +28,7 @@ SNAPSHOT_BYTES = Gauge("cloudless_raft_snapshot_size_bytes", "Size of the newest
 
 
 @quick_frozen
-class Snapshot(Generic[S]):
+class Snapshot[S]:
     """Holds the state as of one log entry. Immutable, so it may be kept indefinitely."""
 
     state: S
@@ -40,7 +37,7 @@ class Snapshot(Generic[S]):
 
 
 @dataclass(eq=False, repr=False)
-class SnapshotWriter(Generic[S]):
+class SnapshotWriter[S]:
     """Writes one store's snapshots. `newest` returns the current state. `entries` is the number of entries between
     snapshots. `seconds` is a monotonic timer. `sync_tables` makes the row changes of all applied entries durable. Event
     loop only."""

@@ -12,8 +12,6 @@ Its `engine.interface.ConsensusEngine`, for which it is the `StateHost`, commits
 methods must be called on the event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import secrets
@@ -23,7 +21,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Any, Generic
+from typing import Any
 
 import structlog
 from opentelemetry import trace
@@ -55,7 +53,7 @@ from cloudless.coordinator.tables.file import TableFile
 from cloudless.coordinator.tables.tables import Tables
 from cloudless.coordinator.wal import gc_tuning, snapshots
 from cloudless.coordinator.wal.files import DirectoryLock, Filesystem, OsFilesystem
-from cloudless.coordinator.wal.machine import Machine, S, TableMachine
+from cloudless.coordinator.wal.machine import Machine, TableMachine
 from cloudless.coordinator.wal.record import LogEntry, is_internal
 from cloudless.core.model import Event
 from cloudless.errors import CloudlessError, Corrupt, InvalidArgument, from_code
@@ -81,7 +79,7 @@ _THREADS = 4  # one thread for the log, and one each for writing, receiving and 
 _TABLE_READERS = 3
 
 
-class Store(Generic[S]):
+class Store[S]:
     """Holds the replicated state, and is its engine's `engine.interface.StateHost`. Created by `Store.open`."""
 
     def __init__(

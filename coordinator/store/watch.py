@@ -5,17 +5,14 @@ batch keeps its resulting state only while an open watch has yet to read it, bec
 memory and garbage collection time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import weakref
 from collections.abc import AsyncIterator
-from typing import Generic
 
 from prometheus_client import Gauge
 
 from cloudless.coordinator.core.outcome import Change
-from cloudless.coordinator.wal.machine import Applied, S
+from cloudless.coordinator.wal.machine import Applied
 from cloudless.core.model import Event
 from cloudless.core.quick import quick_frozen
 from cloudless.errors import Compacted, Unavailable, WatchLagged
@@ -30,7 +27,7 @@ _RELEASE_EVERY = 64  # batches between two releases of old states
 
 
 @quick_frozen
-class Batch(Generic[S]):
+class Batch[S]:
     """Holds the changes of the entry at `index`, and the state after it. An entry without changes has no batch.
 
     `kept` is that state, or None if it was released because no open watch needed it. Only a watch that starts from a
@@ -50,7 +47,7 @@ class Batch(Generic[S]):
         return self.kept
 
 
-class Feed(Generic[S]):
+class Feed[S]:
     """Keeps a ring of the latest batches, numbered consecutively. Each watch is a position in it."""
 
     def __init__(self, index: int) -> None:
@@ -196,7 +193,7 @@ class Feed(Generic[S]):
                 future.set_result(None)
 
 
-class Watch(Generic[S], AsyncIterator[Batch[S]]):
+class Watch[S](AsyncIterator[Batch[S]]):
     """Tracks one reader's position in the changes. One task at a time may iterate."""
 
     def __init__(self, feed: Feed[S], number: int) -> None:

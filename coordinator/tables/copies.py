@@ -1,7 +1,5 @@
 """Handles copies of the table file for transfers between members and for backups. They are never held in memory."""
 
-from __future__ import annotations
-
 import zlib
 from dataclasses import dataclass
 from pathlib import Path

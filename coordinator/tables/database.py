@@ -1,7 +1,5 @@
 """Defines the storage of a SQLite database: a protocol and its real implementation."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Turns failures of the table file into errors that name the cause and the next step."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from contextlib import contextmanager

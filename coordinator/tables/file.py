@@ -1,12 +1,10 @@
 """Implements the table file of one coordinator: its rows, and the log index that they have reached."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 from prometheus_client import Counter
@@ -27,7 +25,7 @@ NAME: Final = "tables.db"
 TEMPORARY: Final = ".tmp"
 RESERVE_BYTES: Final = 64 * 2**20  # free space that a copy must leave for the log
 
-EntryRows: TypeAlias = tuple[int, Sequence[RowChange]]  # the index of an entry, and its changes
+type EntryRows = tuple[int, Sequence[RowChange]]  # the index of an entry, and its changes
 
 
 class TableFile:

@@ -5,8 +5,6 @@
 sets a damaged file aside, so that the coordinator starts with its state but without the rows. All functions block.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

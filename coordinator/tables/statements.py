@@ -1,7 +1,5 @@
 """Translates table declarations and row changes into SQL. Names come from declarations; values are always bound."""
 
-from __future__ import annotations
-
 import itertools
 import sqlite3
 from collections.abc import Iterable, Sequence

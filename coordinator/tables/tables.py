@@ -1,7 +1,5 @@
 """Feeds the table file from the event loop: a bounded queue of row changes, written in batches, and queries."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import sqlite3
@@ -9,7 +7,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import closing
 from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import structlog
 
@@ -23,7 +21,6 @@ from cloudless.observe.gauges import LoopGauge
 
 log = structlog.get_logger(__name__)
 
-T = TypeVar("T")
 Run = Callable[[Callable[[], Any]], Awaitable[Any]]
 
 QUEUED_BYTES = LoopGauge("cloudless_tables_queued_bytes", "Estimated size of the row changes that await the writer.")
@@ -117,7 +114,7 @@ class Tables:
         if not self._writing.locked():  # otherwise the lock's holder schedules the next write
             self._spawn(self._exclusively(self._write))
 
-    def _spawn(self, work: Coroutine[object, object, T]) -> asyncio.Task[T]:
+    def _spawn[T](self, work: Coroutine[object, object, T]) -> asyncio.Task[T]:
         """Runs `work` in a task that is never cancelled, because its threads cannot be."""
         task = self._loop.create_task(work)
         self._tasks.add(task)
@@ -129,7 +126,7 @@ class Tables:
         if not task.cancelled():
             task.exception()  # already reported to the task's waiter, and by `_write`
 
-    async def _exclusively(self, work: Callable[[], Awaitable[T]]) -> T:
+    async def _exclusively[T](self, work: Callable[[], Awaitable[T]]) -> T:
         """Runs `work` under the write lock, then updates the congestion state and schedules the next write."""
         try:
             async with self._writing:
@@ -219,7 +216,7 @@ class Tables:
             self._schedule(0)
             await self._progress.wait()
 
-    async def read(self, query: Callable[[View], T], *, timeout_s: float = QUERY_TIMEOUT_S) -> T:
+    async def read[T](self, query: Callable[[View], T], *, timeout_s: float = QUERY_TIMEOUT_S) -> T:
         """Runs `query` in a thread, on a view with the changes of every entry that is applied here. It is linearizable
         after `Store.read_barrier`, which a `READ` method has passed. Split long work into pages: a query is stopped
         after `timeout_s`, and when its caller is cancelled.
@@ -272,7 +269,7 @@ class Tables:
         """Returns an unused name beside the file. A file that a crash leaves there is removed at the next start."""
         return self.file.path.with_name(f"{self.file.path.stem}-{next(self._temporaries)}{TEMPORARY}")
 
-    async def copy(self, capture: Callable[[], T]) -> tuple[T, TableCopy | None]:
+    async def copy[T](self, capture: Callable[[], T]) -> tuple[T, TableCopy | None]:
         """Copies the tables to a temporary file, while writing continues. Returns the result of `capture` as of the
         copy, and the copy itself (None if there are no tables). The caller must `discard` the copy. Raises DiskFull,
         Corrupt, Unavailable."""

@@ -1,7 +1,5 @@
 """Queries the on-disk tables."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 The state, not the node, decides where a replica belongs, so a node can report only on its own replicas.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Final
 

@@ -4,8 +4,6 @@ Agents hold their samples for some hours. A coordinator asks for all that it lac
 and the time that a node was offline.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Copies the history between coordinators, so that a new one has the past, and one that was down has no gap."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import aclosing
@@ -13,7 +11,7 @@ from cloudless.coordinator.usage import tiers
 from cloudless.coordinator.usage.history import UsageHistory
 from cloudless.coordinator.usage.model import MINUTE_MS, TIERS, Series
 
-Fetch = Callable[[str, pb.CopyUsageHistoryRequest], AsyncGenerator[pb.CopyUsageHistoryResponse, None]]
+Fetch = Callable[[str, pb.CopyUsageHistoryRequest], AsyncGenerator[pb.CopyUsageHistoryResponse]]
 
 _ROWS_AT_ONCE: Final = 1000
 _VALUE_MAX: Final = 2**62  # SQLite turns a sum that overflows into a float

@@ -4,8 +4,6 @@ Changes stay in an open transaction until `commit`, so that a memory card is wri
 use the same connection, and see them at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil
@@ -13,15 +11,13 @@ import sqlite3
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import structlog
 
 from cloudless.coordinator.usage import tiers
 from cloudless.errors import FailedPrecondition, Unavailable
 from cloudless.host import disk_room
-
-T = TypeVar("T")
 
 FILE: Final = "usage.db"
 FORMAT: Final = 1  # SQLite's `user_version`; also of a file that states none
@@ -46,7 +42,7 @@ class UsageHistory:
         self._db: sqlite3.Connection | None = None  # the thread only
         self._frozen_bytes = 0  # the thread only: the size when the disk became nearly full; 0: it is not
 
-    async def run(self, work: Callable[[sqlite3.Connection], T]) -> T:
+    async def run[T](self, work: Callable[[sqlite3.Connection], T]) -> T:
         """Runs `work` in the thread. Raises Unavailable (UsageHistoryFailed), and uncommitted changes are then lost; or
         FailedPrecondition (CoordinatorTooOld) for a file of a newer format, which stays as it is."""
         return await asyncio.get_running_loop().run_in_executor(self._thread, self._run, work)
@@ -78,7 +74,7 @@ class UsageHistory:
         if self.path.stat().st_size > self.bytes_max:
             db.executescript("PRAGMA incremental_vacuum")
 
-    def _run(self, work: Callable[[sqlite3.Connection], T]) -> T:
+    def _run[T](self, work: Callable[[sqlite3.Connection], T]) -> T:
         """Runs `work` in a transaction; on failure, moves a damaged file aside and raises Unavailable."""
         try:
             db = self._db or self._connect()

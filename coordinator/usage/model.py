@@ -1,7 +1,5 @@
 """Defines series, their values, and the resolutions at which they are kept. Times are minutes since the epoch."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 MINUTE_MS: Final = 60_000

@@ -1,7 +1,5 @@
 """Reads the usage of a period, from the finest tier that covers it. Blocks."""
 
-from __future__ import annotations
-
 import json
 import math
 import sqlite3

@@ -3,8 +3,6 @@
 Rows are ordered by tier and time, then by series, so that each minute changes only the last pages of the file.
 """
 
-from __future__ import annotations
-
 import itertools
 import sqlite3
 from collections.abc import Iterable, Sequence

@@ -11,8 +11,6 @@ prevents a second writer. `at_stake` decides which data a change would destroy, 
 restores that a node must run. On a node, see `agent.volumes` and `agent.snapshots`.
 """
 
-from __future__ import annotations
-
 import random
 from typing import TYPE_CHECKING, Final
 

@@ -4,8 +4,6 @@ The log and the snapshots do all I/O through `Filesystem`, so that `cloudless.te
 and fail writes in tests. Both pass one conformance suite (`test/conformance/test_wal_filesystem.py`).
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

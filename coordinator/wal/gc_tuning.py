@@ -5,8 +5,6 @@ next collection, which stops all threads. Loading a state would rescan its objec
 scans every object in the process (up to 2 s with 30,000 users).
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import sys

@@ -1,7 +1,5 @@
 """Receives a snapshot from another member, chunk by chunk."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.wal.files import NO_SPACE, AppendFile
 from cloudless.coordinator.wal.snapshots import INCOMING, Snapshots, StoredSnapshot, file_name, full, read_file
 from cloudless.errors import Corrupt

@@ -1,7 +1,5 @@
 """Keeps the in-memory index of the log: each entry's segment, offset and term."""
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_right
 from collections.abc import Sequence

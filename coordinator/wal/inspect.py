@@ -5,8 +5,6 @@ recovered state with a full replay. Stop the coordinator first, or its last writ
 members, the end of the log may be uncommitted; the reported state includes those entries.
 """
 
-from __future__ import annotations
-
 import argparse
 import dataclasses
 import json
@@ -14,13 +12,13 @@ import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Generic
+from typing import Any
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry
 from cloudless.coordinator.wal.files import AppendFile, DirectoryLock, Filesystem, OsFilesystem
 from cloudless.coordinator.wal.log import Log
-from cloudless.coordinator.wal.machine import FabricMachine, Machine, S
+from cloudless.coordinator.wal.machine import FabricMachine, Machine
 from cloudless.coordinator.wal.reading import LogContent, read_log
 from cloudless.coordinator.wal.record import LogEntry, is_internal
 from cloudless.coordinator.wal.recovery import check_continuity, load_newest, replay
@@ -136,7 +134,7 @@ class ReadOnlyFilesystem:
         return _ReadOnlyFile(0)
 
 
-class _RebuiltState(Generic[S]):
+class _RebuiltState[S]:
     def __init__(self, machine: Machine[S]) -> None:
         self._machine = machine
         self.state = machine.empty()
@@ -154,7 +152,7 @@ class _RebuiltState(Generic[S]):
         self.index = entry.index
 
 
-class Inspector(Generic[S]):
+class Inspector[S]:
     """Reads one data directory as recovery would."""
 
     def __init__(self, directory: Path, machine: Machine[S], filesystem: Filesystem | None = None) -> None:
@@ -248,7 +246,7 @@ class Inspector(Generic[S]):
         return SegmentReport(path.name, segment.end + torn_bytes, count, first, last, torn_bytes, "")
 
 
-def inspect(directory: Path, machine: Machine[S], *, filesystem: Filesystem | None = None) -> Report:
+def inspect[S](directory: Path, machine: Machine[S], *, filesystem: Filesystem | None = None) -> Report:
     """Returns the report on a data directory, without changing it."""
     return Inspector(directory, machine, filesystem).report()
 

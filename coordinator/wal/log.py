@@ -15,8 +15,6 @@ Failures:
 Only one thread may write at a time. `entries`, `term_at` and `compact` may run concurrently in other threads.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

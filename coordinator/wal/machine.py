@@ -3,11 +3,9 @@
 The log, recovery and the store depend only on `Machine`, and know nothing about nodes or workloads.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Protocol, TypeVar, runtime_checkable
+from typing import Any, Protocol, runtime_checkable
 
 from cloudless.coordinator.access.core import audit
 from cloudless.coordinator.core import schemas, versions
@@ -18,11 +16,8 @@ from cloudless.coordinator.fsm import log_entry, machine, registry, snapshot
 from cloudless.core.access.audit import AuditRecord
 from cloudless.core.model import Event
 
-S = TypeVar("S")
-S_co = TypeVar("S_co", covariant=True)
 
-
-class Applied(Protocol[S_co]):
+class Applied[S_co](Protocol):
     @property
     def state(self) -> S_co: ...
     @property
@@ -35,7 +30,7 @@ class Applied(Protocol[S_co]):
     def traceparent(self) -> str: ...
 
 
-class Machine(Protocol[S]):
+class Machine[S](Protocol):
     """Defines pure functions over an immutable state. `encode` runs in a thread while the state moves on."""
 
     def empty(self) -> S: ...

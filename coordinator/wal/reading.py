@@ -10,8 +10,6 @@ file is obsolete if it is:
 Any other gap means that a file was lost, with entries that may have been acknowledged.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 

@@ -24,8 +24,6 @@ STATE    the current term; 0                       the vote: a member id, or emp
 TRUNCATE term of the entry before; first dropped   empty
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Recovers the state from disk: the newest valid snapshot plus the entries after it."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable
 

@@ -17,8 +17,6 @@ synced. That group is then lost, even if it was acknowledged. With a single coor
 automatically after a power failure.
 """
 
-from __future__ import annotations
-
 import zlib
 from array import array
 from dataclasses import dataclass, field

@@ -19,8 +19,6 @@ Format 1 is written if there is no configuration. A member that is far behind re
 (`Snapshots.read_part`, `incoming.IncomingSnapshotFile`).
 """
 
-from __future__ import annotations
-
 import struct
 import threading
 import zlib

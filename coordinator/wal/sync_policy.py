@@ -5,8 +5,6 @@ also reflects CPU load: a few syncs that were preempted for milliseconds do not 
 wait for a CPU just as long.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 # The loop may occasionally block this long, as it may between two heartbeats. After a longer stall, syncs use a thread

@@ -4,8 +4,6 @@ A Python thread needs the GIL before and after each sync. Under load it waits mi
 look slow. This thread stays in C (`syncer.c`) and communicates through two pipes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import os
@@ -13,13 +11,13 @@ import struct
 import threading
 from collections.abc import Callable
 from importlib.util import find_spec
-from typing import Final, TypeAlias
+from typing import Final
 
 MODULE: Final = "cloudless.coordinator.wal._syncer"
 _REQUEST: Final = struct.Struct("=i")
 _ANSWER: Final = struct.Struct("=qq")
 
-Synced: TypeAlias = Callable[[OSError | None, float], None]
+type Synced = Callable[[OSError | None, float], None]
 """Called with a sync's error, or None, and its duration in seconds."""
 
 

@@ -18,8 +18,6 @@ compat       Airflow's and Camunda's REST APIs, as translations to those RPCs
 docs/architecture.md follows one step from its start to its result.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from cloudless.coordinator.core.subsystems import Loop, Subsystem

@@ -14,8 +14,6 @@ Workloads and replicas are built into the state, so their other parts are in the
 `rpc.services` has the RPCs, `controllers.workloads` the reconcile loop, and `fsm.apply` the apply functions.
 """
 
-from __future__ import annotations
-
 import random
 from typing import TYPE_CHECKING, Final
 

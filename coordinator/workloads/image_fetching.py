@@ -1,7 +1,5 @@
 """Has nodes get the images of a workload's newest generation as a start would, before any replica stops for it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

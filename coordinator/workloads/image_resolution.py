@@ -4,8 +4,6 @@ The coordinator calls no registry. A node does, with its own mirrors and credent
 only if it already runs a replica that uses them. These functions work on any coordinator, also outside a call.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
@@ -110,7 +108,7 @@ async def _resolve(backend: Backend, namespace: str, spec: WorkloadSpec, tag: st
             for answer in answers:  # in order of preference
                 try:
                     return await answer
-                except (CloudlessError, TimeoutError):
+                except CloudlessError, TimeoutError:
                     continue
         finally:
             for answer in answers:

@@ -1,7 +1,5 @@
 """Asks nodes whether a workload's images have their platform. See `core.image_platforms`."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING, Final
 

@@ -5,8 +5,6 @@ COMP_CWORD. Each candidate in the answer has a type: `plain` is a word; `file` a
 path. Users keep copies of the scripts, so this protocol is stable. Typer's own protocol differs and has no types.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

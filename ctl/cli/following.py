@@ -1,7 +1,5 @@
 """Waits for snapshots, clones and transfers, with a progress line."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Annotated, Any, Final

@@ -1,7 +1,5 @@
 """Defines the options that several commands share, and completes resource names, contexts and paths."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Annotated, Any, Literal
 
@@ -173,7 +171,7 @@ def complete_contexts(ctx: typer.Context) -> list[str]:
 
     try:
         return [context.name for context in app_of(ctx).contexts.contexts]
-    except (CloudlessError, OSError):
+    except CloudlessError, OSError:
         return []
 
 
@@ -185,7 +183,7 @@ def _names(app: App, kind: str) -> list[str]:
     try:
         resource = find(kind)
         items, _ = resource.items(app, Query(namespace=app.namespace))
-    except (CloudlessError, OSError):
+    except CloudlessError, OSError:
         return []
     return [resource.name(item) for item in items]
 

@@ -1,7 +1,5 @@
 """Defines the arguments and options that the commands for workflow runs share."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer
@@ -19,7 +17,7 @@ def complete_steps(ctx: typer.Context, incomplete: str) -> list[str]:
     named = ctx.params.get("run") or ctx.params.get("what") or next(iter(ctx.params.get("runs") or ctx.args), "")
     try:
         run = calls.get(options.app_of(ctx), named)
-    except (CloudlessError, OSError):
+    except CloudlessError, OSError:
         return []
     return [step.id for step in run.steps]
 

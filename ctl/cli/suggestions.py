@@ -1,7 +1,5 @@
 """Gives hints for unknown commands: the likely spelling, or the equivalent of a kubectl, Nomad or Swarm command."""
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Mapping, Sequence
 from typing import Final

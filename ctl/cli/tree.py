@@ -1,7 +1,5 @@
 """Builds the command tree: Typer commands and groups that are imported on first use and accept the global flags."""
 
-from __future__ import annotations
-
 import importlib
 import inspect
 import re

@@ -4,8 +4,6 @@ Typer has no public name for its completion engine, nor for the classes in the s
 `TyperCommand` and `TyperGroup` let a subclass override. pyproject.toml therefore allows one minor release of Typer.
 """
 
-from __future__ import annotations
-
 from typer._click import Command as BaseCommand
 from typer._click import Context, HelpFormatter, Parameter
 from typer._click.exceptions import MissingParameter, NoArgsIsHelpError

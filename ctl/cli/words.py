@@ -1,7 +1,5 @@
 """Rewrites a command line before Typer parses it, for syntax that Typer's parser lacks."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 

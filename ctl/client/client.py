@@ -1,7 +1,5 @@
 """Defines the CLI's client: the library's blocking transport, with the CLI's signal handling and hints."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable
 from typing import Any

@@ -1,7 +1,5 @@
 """Waits for this computer's coordinator, which is still starting when its user has just logged in."""
 
-from __future__ import annotations
-
 import socket
 import time
 from collections.abc import Callable
@@ -39,7 +37,7 @@ def _api_port(installation: Installation) -> int | None:
     try:
         settings = yaml.safe_load((installation.settings / f"{COORDINATOR}.yaml").read_bytes()) or {}
         return int((settings.get("listen") or {}).get("api", ":8443").rpartition(":")[2])
-    except (OSError, ValueError, AttributeError, yaml.YAMLError):
+    except OSError, ValueError, AttributeError, yaml.YAMLError:
         return None
 
 

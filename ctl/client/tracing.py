@@ -3,8 +3,6 @@
 OpenTelemetry is imported only if the environment names a trace collector.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 

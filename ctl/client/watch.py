@@ -1,7 +1,5 @@
 """Follows a watch, and resumes it from its last revision when the stream breaks."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from typing import Any

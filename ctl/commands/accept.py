@@ -1,7 +1,5 @@
 """Implements `node accept` and `volume accept`, which continue with a disk that is older than the fabric remembers."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

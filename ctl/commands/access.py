@@ -1,8 +1,6 @@
 """Implements `access`, which adds, lists and revokes private devices. A private key is made here, printed once, and
 never sent."""
 
-from __future__ import annotations
-
 import sys
 from typing import Annotated, Any
 
@@ -94,7 +92,7 @@ def add(
         added = _add(
             app, ttl, name=name, public_key=public_key, gateway=gateway, owner=owner, replace=replace, **limits
         )
-    except (FailedPrecondition, PermissionDenied):  # nobody has a role in a misspelled namespace
+    except FailedPrecondition, PermissionDenied:  # nobody has a role in a misspelled namespace
         warn_of_unknown(app, namespaces)
         raise
     except AlreadyExists as error:

@@ -1,7 +1,5 @@
 """Delivers a device's configuration, which cannot be fetched again, to a file or to standard output."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

@@ -1,7 +1,5 @@
 """Implements `user restore-access`, which issues a context on a coordinator's machine for a locked-out user."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import time

@@ -1,7 +1,5 @@
 """Implements `apply`, which creates or updates resources from manifests. If one is invalid, none is applied."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, dataclass

@@ -1,7 +1,5 @@
 """Implements `attach`, which streams the new output of a running container."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """Implements `user can-i`, which checks what you may do, and `user token`, which manages API tokens."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Final
 

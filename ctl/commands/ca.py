@@ -1,7 +1,5 @@
 """Implements `cluster ca`, which rotates the fabric's root certificate."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """Implements `cluster`: coordinator status, membership and leadership transfer."""
 
-from __future__ import annotations
-
 from contextlib import closing, suppress
 from typing import Annotated, Any, Final
 

@@ -1,7 +1,5 @@
 """Saves and restores backup files of the fabric's state, and recovers from quorum loss."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Implements `completion`, which prints the shell script that completes commands, flags and resource names."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import typer

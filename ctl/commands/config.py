@@ -1,7 +1,5 @@
 """Implements `config`, which manages the contexts file with the addresses and credentials for each fabric."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Implements `configmap`, which creates config maps from files and literals, and shows and deletes them."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Implements `console`, which serves the web console on loopback with the current context."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import html

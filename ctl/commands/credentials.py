@@ -1,7 +1,5 @@
 """Implements the commands of `user` that list and revoke single credentials."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Lets a command that reads DAG files build their image, for a job that imports them."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -1,7 +1,5 @@
 """Implements `delete`, which deletes resources by name, label or manifest."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Final

@@ -1,7 +1,5 @@
 """Implements `describe`, which shows the details of resources."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

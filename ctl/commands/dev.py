@@ -1,7 +1,5 @@
 """Implements `dev`, which runs a local fabric, the same one as `make demo`."""
 
-from __future__ import annotations
-
 import os
 import sys
 from importlib.util import find_spec

@@ -1,7 +1,5 @@
 """Implements `diff`, which shows line by line what `apply` would change."""
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Iterator
 from typing import TYPE_CHECKING

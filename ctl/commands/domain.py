@@ -1,7 +1,5 @@
 """Implements `domain`, which gives an app a host name with an audience, outside its files."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Implements `edit`, which opens a stored manifest in an editor and applies the result."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from typing import Annotated, Any

@@ -1,7 +1,5 @@
 """Implements `events`, which lists and watches events."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -152,7 +150,7 @@ def watch_events(
         nonlocal place
         try:
             answer = rpc.ListEvents(app.client, control_pb2.ListEventsRequest(limit=LIMIT_MAX, **asked))
-        except (Unavailable, DeadlineExceeded):
+        except Unavailable, DeadlineExceeded:
             return  # the reopened watch fails again and retries this
         missed = [event for event in answer.events if (event.index, event.sequence) > place]
         if missed and len(missed) == len(answer.events):

@@ -1,7 +1,5 @@
 """Implements `exec`, which runs a program in a replica and relays its input, output, terminal and exit code."""
 
-from __future__ import annotations
-
 import queue
 import sys
 import threading

@@ -1,7 +1,5 @@
 """Implements `explain`, which documents manifest fields from the dataclasses that manifests are decoded into."""
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Implements `exposure`, which lists the routes, ports and buckets that are reachable, with their audiences."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """Implements `backup fetch-fabric`, which lists and downloads the backups that coordinators uploaded to S3."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 from typing import Annotated

@@ -1,7 +1,5 @@
 """Implements `get`, which lists or watches resources in any output format."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated, Any, Final
 

@@ -1,7 +1,5 @@
 """Implements `domain https`, which chooses the ACME CA of public names and records the agreement to its terms."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated, Final
 

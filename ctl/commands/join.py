@@ -1,7 +1,5 @@
 """Implements `join`, which prints a shell command that installs the agent and joins a machine to the fabric."""
 
-from __future__ import annotations
-
 import io
 import sys
 from typing import Annotated, Final, Literal

@@ -1,7 +1,5 @@
 """Keeps the settings of a secret or config map that a repeated `create` does not name."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 

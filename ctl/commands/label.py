@@ -1,7 +1,5 @@
 """Implements `label`, which sets and removes the labels of resources."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

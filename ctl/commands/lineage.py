@@ -1,7 +1,5 @@
 """Implements `lineage`, which shows where a dataset comes from, what depends on it, and how fresh it is."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """Implements `log-archive enable`, `disable` and `status`."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

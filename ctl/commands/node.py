@@ -3,8 +3,6 @@
 `cordon`, `uncordon` and `drain` are also top-level commands.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Implements the commands of `user` that invite, remove and readmit users, and set passwords."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Implements `explain placement`, which prints the scheduler's decision for a workload, node by node."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from cloudless.api import rpc

@@ -1,7 +1,5 @@
 """Implements `plan` and `simulate`, which are dry runs of the scheduler and the reconciler on the coordinator."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -169,7 +167,7 @@ def moment_ms(text: str, now_ms: int) -> int:
             return int((then if then > now else then + timedelta(days=1)).timestamp() * 1000)
         then = datetime.fromisoformat(text)
         return int((then if then.tzinfo else then.astimezone()).timestamp() * 1000)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise usage(f"--at: {text!r} is not a valid time", "write 18:00, +2h or 2026-01-31T18:00:00Z") from None
 
 

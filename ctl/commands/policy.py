@@ -1,7 +1,5 @@
 """Implements `policy`, which manages policies and tests manifests against them."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import typer

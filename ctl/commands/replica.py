@@ -1,7 +1,5 @@
 """Defines `replica`, which has noun-first forms of `get`, `describe`, `logs` and `exec`."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

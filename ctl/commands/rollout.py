@@ -1,7 +1,5 @@
 """Implements `rollout`, which shows and controls the replacement of a workload's replicas."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer

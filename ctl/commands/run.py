@@ -1,7 +1,5 @@
 """Implements `run`, which starts a workflow, or a job or cron workload."""
 
-from __future__ import annotations
-
 import json
 from typing import TYPE_CHECKING, Annotated
 

@@ -1,7 +1,5 @@
 """Implements `scale`, which sets a workload's replica count."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """Implements `user 2fa`, which manages the second factor of logins by password."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Implements `storage status`, `scrub`, `collect` and `resume`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Annotated, Final
 

@@ -1,7 +1,5 @@
 """Implements `node token`, which creates, lists and revokes join tokens. A token is printed only once, at creation."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated
 

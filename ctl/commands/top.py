@@ -1,7 +1,5 @@
 """Implements `top`, which shows the resource usage of nodes, apps, workloads and replicas, now or over a period."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal

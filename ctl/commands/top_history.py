@@ -1,7 +1,5 @@
 """Implements `top --since`, which fetches a usage history and shows it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

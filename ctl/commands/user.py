@@ -1,7 +1,5 @@
 """Implements `user`, which manages users, their role bindings and their credentials."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

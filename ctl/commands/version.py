@@ -1,7 +1,5 @@
 """Implements `version`, which prints the client and coordinator versions, and warns if their releases differ."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """Implements `wait`, which blocks until workloads, nodes or runs meet a condition."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import typer

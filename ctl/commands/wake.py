@@ -1,7 +1,5 @@
 """Implements `wake`, which wakes sleeping apps and workloads."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """Defines `workload`, which has noun-first forms of `get`, `describe`, `delete`, `scale` and `apply`."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

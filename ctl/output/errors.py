@@ -1,7 +1,5 @@
 """Formats an error about one of several resources."""
 
-from __future__ import annotations
-
 
 def naming(kind: str, namespace: str, name: str, message: str) -> str:
     """Prefixes the message with `kind/name`, unless it already starts with that resource."""

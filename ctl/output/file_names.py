@@ -1,7 +1,5 @@
 """Names a project's resources as its Compose file does: `workload/shop-web` is `service web`."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Iterator

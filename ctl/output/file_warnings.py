@@ -1,7 +1,5 @@
 """Formats the warnings about manifests for a terminal: one line for each kind, however many services have it."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Converts protobuf messages to plain values and renders the `-o` formats."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final

@@ -5,8 +5,6 @@
 match prints nothing. Several results of one path are joined by a space.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Shows progress as one updating line on a terminal, and not at all otherwise. The caller prints the results."""
 
-from __future__ import annotations
-
 import sys
 
 from cloudless.ctl.app import App

@@ -1,19 +1,14 @@
 """Shows that a revision waits for its images."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TypeVar
 
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.ctl.app import App
 from cloudless.ctl.output.progress import Progress
 from cloudless.deploy import pulls
 
-T = TypeVar("T")
 
-
-def awaiting(app: App, write: Callable[[], T], *, limit_ms: int) -> T:
+def awaiting[T](app: App, write: Callable[[], T], *, limit_ms: int) -> T:
     """Calls `write` through `pulls.awaiting`, and shows the progress of the image pulls that it waits for."""
     is_announced = False
 

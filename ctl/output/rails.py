@@ -9,8 +9,6 @@ Nothing follows a square. A line stands for all the nodes that it still leads to
 few columns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final

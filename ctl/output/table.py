@@ -1,7 +1,5 @@
 """Prints tables with aligned columns, coloured on a terminal."""
 
-from __future__ import annotations
-
 import sys
 import unicodedata
 from collections.abc import Callable, Sequence

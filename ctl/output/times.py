@@ -1,7 +1,5 @@
 """Formats ages, such as `3m20s`, and UTC timestamps."""
 
-from __future__ import annotations
-
 from cloudless.wording import span as span
 
 

@@ -1,7 +1,5 @@
 """Draws a usage history as sparklines."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple

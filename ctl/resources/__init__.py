@@ -6,8 +6,6 @@ module defines a `Resource` named after it in upper case, such as `node.resource
 Tables are built directly from protobuf messages, without converting them to domain objects.
 """
 
-from __future__ import annotations
-
 import difflib
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Formats labels and quantities for table cells."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from cloudless.core.syntax import quantity

@@ -1,7 +1,5 @@
 """Finds the files of the Compose projects in a directory, as `docker compose` does when it runs there."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Formats the parts that the `describe` output of all types shares. These functions return lines and print nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 

@@ -1,7 +1,5 @@
 """Formats the GPUs of a node and of a replica, for `describe`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Names all resource types that `cloudlessctl` can list. Importing this module loads none of them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.resources import KINDS, Kind

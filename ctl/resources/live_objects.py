@@ -1,7 +1,5 @@
 """Reads stored resources for `edit` and `label`, which write them back."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Reads manifests from files, directories and stdin. If any has a problem, all are rejected."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys

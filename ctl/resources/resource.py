@@ -1,7 +1,5 @@
 """Defines `Resource`: everything that the generic commands need to know about a resource type."""
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field

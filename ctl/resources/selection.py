@@ -1,7 +1,5 @@
 """Resolves `delete TYPE --all` and `delete TYPE -l SELECTOR` to the resources that they match."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ The kind's record has `metadata`, `spec`, `revision`, `created_at_ms` and `updat
 these defaults overrides fields of the result with `dataclasses.replace`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, Final

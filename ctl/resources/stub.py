@@ -5,8 +5,6 @@ For a kind `Thing`, the gRPC service has `GetThing` and `DeleteThing` (`namespac
 Responses hold the record in the field `thing`, or a page of records in `things`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple

@@ -1,7 +1,5 @@
 """Parses resource references on the command line: `TYPE NAME...` and `TYPE/NAME...`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from cloudless.ctl.arguments import usage

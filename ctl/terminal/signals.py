@@ -4,8 +4,6 @@ SIGINT, SIGTERM and SIGHUP all raise KeyboardInterrupt, so files, the terminal a
 cleanup hangs, for example in a library that waits for a thread or a coordinator, the process is terminated.
 """
 
-from __future__ import annotations
-
 import _thread
 import os
 import signal

@@ -1,7 +1,5 @@
 """Sets up stdout and stderr: their encoding, and tolerance of closed streams and broken pipes."""
 
-from __future__ import annotations
-
 import errno
 import io
 import os

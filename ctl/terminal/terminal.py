@@ -1,8 +1,6 @@
 """Handles the local terminal: escapes control characters, and provides raw mode, size and input for interactive
 programs."""
 
-from __future__ import annotations
-
 import os
 import re
 import select
@@ -50,7 +48,7 @@ def size() -> tuple[int, int]:
     """Returns the (columns, rows) of the terminal on stdout, or 80 x 24."""
     try:
         found = os.get_terminal_size(sys.stdout.fileno())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 80, 24
     return found.columns or 80, found.lines or 24
 
@@ -167,7 +165,7 @@ def chunks(descriptor: int, stopped: Callable[[], bool], *, poll_s: float = 0.2)
     while not stopped():
         try:
             ready, _, _ = select.select([descriptor], [], [], poll_s)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             ready = [descriptor]  # anything but a socket on Windows
         if not ready:
             continue

@@ -1,7 +1,5 @@
 """Sets the modes of a Windows console, so that it behaves like a terminal."""
 
-from __future__ import annotations
-
 import sys
 from typing import Final
 

@@ -53,7 +53,7 @@ def some_message(draw: random.Random, near: int, term: int) -> msg.Message:
             values[spec.name] = draw.choice(DATA)
         elif spec.name == "data":
             values[spec.name] = b"x" * draw.randint(0, 5)
-        elif spec.type == "bool":
+        elif spec.type is bool:
             values[spec.name] = draw.random() < 0.5
         else:
             values[spec.name] = number()

@@ -1,22 +1,20 @@
 """Computes the backend replicas of each service port, as seen from one node."""
 
-from __future__ import annotations
-
 import dataclasses
 import math
 from collections import Counter
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 from cloudless.agent.core.routing.locality import Distance, closest
 from cloudless.agent.core.routing.weighted_round_robin import turns
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort, SessionAffinity
 from cloudless.core.spec import Protocol
 
-Key: TypeAlias = tuple[str, str, int]  # virtual IP, tcp or udp, port; see also ANY and NODE
+type Key = tuple[str, str, int]  # virtual IP, tcp or udp, port; see also ANY and NODE
 # A node port: protocol (tcp or udp), number, and its address if it is bound to a single address.
-Entrance: TypeAlias = tuple[str, int] | tuple[str, int, str]
+type Entrance = tuple[str, int] | tuple[str, int, str]
 
 ANY: Final = "any"  # a key's protocol, with port 0: matches the virtual IP's traffic that no other key matches
 NODE: Final = "node:"  # key prefix of a node port with its own backends; any bound address follows the prefix

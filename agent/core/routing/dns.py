@@ -4,8 +4,6 @@ Parsing is strict: it accepts one uncompressed question, and nothing that a stub
 the question's name, compressed, as the owner name. In messages from other servers, only the TTLs are inspected.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

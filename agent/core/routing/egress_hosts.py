@@ -1,7 +1,5 @@
 """Tracks the addresses that replicas resolved for each name. A `host` rule in `spec.egress` allows these addresses."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 

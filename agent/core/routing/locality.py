@@ -1,13 +1,10 @@
 """Ranks a service's replicas by locality: same node, same zone, same region, or elsewhere."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
-from typing import TypeAlias
 
 from cloudless.core.service import CatalogueNode, ServiceEndpoint
 
-Distance: TypeAlias = Callable[[str], int]  # by node id; 0: this node
+type Distance = Callable[[str], int]  # by node id; 0: this node
 
 _SAME_ZONE, _SAME_REGION, _ELSEWHERE = 1, 2, 3
 

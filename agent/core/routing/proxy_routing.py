@@ -4,8 +4,6 @@ A replica may reach the services of its own namespace and those that allow its n
 locality are the same as in the kernel's tables.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -9,8 +9,6 @@ _http._tcp.web.shop.svc.cloudless      SRV: port and name of the service; for a 
 specifies them. External endpoints have only IPv4.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network

@@ -9,13 +9,11 @@ Each is relative to the client's namespace, or is followed by .NAMESPACE and one
 In its own namespace, a replica of a Compose app sees only some services; see `_AppNames`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Final, TypeAlias
+from typing import Final
 
 from cloudless.core.service import (
     DOMAIN,
@@ -28,7 +26,7 @@ from cloudless.core.service import (
 from cloudless.core.spec import Protocol
 from cloudless.resources.service.networks import AppReplicas, are_joined
 
-Labels: TypeAlias = tuple[str, ...]
+type Labels = tuple[str, ...]
 
 ZONE: Final = tuple(DOMAIN.split("."))
 KUBERNETES_ZONE: Final = tuple(KUBERNETES_DOMAIN.split("."))

@@ -1,17 +1,13 @@
 """Builds a smooth weighted round-robin order: an entry with a third of the weight gets about every third turn."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
-from typing import Final, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 TURNS_MAX: Final = 500  # an approximate limit; above it, shares are rounded by at most one turn, and never to zero
 
 
-def turns(shares: Mapping[T, int]) -> tuple[T, ...]:
+def turns[T](shares: Mapping[T, int]) -> tuple[T, ...]:
     """Repeats each key in proportion to its share, and omits keys with share 0. Equal shares get one turn each, in the
     order of the mapping."""
     unit = math.gcd(*shares.values())

@@ -3,8 +3,6 @@
 Sources: RFC 9110, section 11.6.1, and the distribution project's token specification.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

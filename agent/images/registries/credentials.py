@@ -5,13 +5,11 @@ fetched from a coordinator when a registry requires them. Secrets are held only 
 log line or error.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 from cloudless.agent.images.reference import PullSecrets
 from cloudless.core.syntax import registry_credentials as registries
@@ -21,7 +19,7 @@ from cloudless.errors import FailedPrecondition
 SECRET_MISSING: Final = "SecretMissing"  # noqa: S105 (a reason: the workload names a missing secret)
 SECRETS_UNAVAILABLE: Final = "CredentialsUnavailable"  # the secrets are on a coordinator, and none is reachable
 
-AskSecrets: TypeAlias = Callable[[PullSecrets], Awaitable[Mapping[str, Credential]]]
+type AskSecrets = Callable[[PullSecrets], Awaitable[Mapping[str, Credential]]]
 """Fetches the credentials in these secrets from a coordinator, by registry. Raises CloudlessError (SecretMissing,
 CredentialsUnavailable, ...)."""
 

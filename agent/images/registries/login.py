@@ -8,15 +8,13 @@ Sources: the distribution project's token authentication specification, and its 
 tokens.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 from urllib.parse import urlencode, urlsplit
 from weakref import WeakValueDictionary
 
@@ -38,7 +36,7 @@ _USED_SHARE: Final = 0.8
 _PASSWORD_LIFE_S: Final = 300.0  # after this time, the credentials file is read again
 _KEPT_MAX: Final = 512
 _CLIENT: Final = "cloudless-agent"
-_Key: TypeAlias = tuple[str, str, PullSecrets | None]  # host, repository, the caller's secrets
+type _Key = tuple[str, str, PullSecrets | None]  # host, repository, the caller's secrets
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,7 +186,7 @@ def _read_token(data: bytes) -> tuple[str, float]:
     """Parses a token response into the token and its lifetime in seconds. The token is empty if there is none."""
     try:
         document = json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return "", 0.0
     if not isinstance(document, dict):
         return "", 0.0

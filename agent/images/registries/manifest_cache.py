@@ -3,8 +3,6 @@
 Docker Hub counts each GET of a manifest against a small limit that a whole network shares. A HEAD is free.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os

@@ -1,14 +1,12 @@
 """Fetches manifests and blobs from the first host that serves them (OCI distribution specification 1.1, "Pull")."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import structlog
 from prometheus_client import Counter
@@ -47,7 +45,6 @@ if TYPE_CHECKING:
     from httpx._models import Response
 
 log = structlog.get_logger(__name__)
-T = TypeVar("T")
 RETRIES = Counter("cloudless_image_request_retries_total", "Registry requests that were retried.", ["kind"])
 
 FRAME_BYTES: Final = 2**20
@@ -228,7 +225,7 @@ class Registry:
 
     async def blob(
         self, reference: Reference, host: Host, *, digest: str, size: int, offset: int = 0, fail_fast: bool = False
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """Yields a blob's bytes from `offset`, in frames of at most 1 MiB, without verifying the digest. A broken
         connection resumes at its position, until `_ATTEMPTS` consecutive attempts bring no data. With `fail_fast`, it
         gives up after fewer attempts, or if the host is very slow. Raises as `manifest` does."""
@@ -283,7 +280,7 @@ class Registry:
         async with self._get(host, reference, what, accept=accept) as response:
             return await read_all(host, response, limit=limit)
 
-    async def first(
+    async def first[T](
         self,
         reference: Reference,
         ask: Callable[[Host], Awaitable[T]],

@@ -1,7 +1,5 @@
 """Parses a registry's error responses: its explanation, sanitized for display, and the retry delay that it requests."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re
@@ -63,7 +61,7 @@ def _date(text: str) -> datetime | None:
     """Parses an HTTP date, taking UTC if it has no zone, and returns None if it is invalid."""
     try:
         found = parsedate_to_datetime(text)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return found if found.tzinfo else found.replace(tzinfo=UTC)
 
@@ -74,7 +72,7 @@ async def explanation(host: Host, response: Any, secrets: Collection[str]) -> st
     try:
         async with asyncio.timeout(_BODY_TIMEOUT_S):
             body = await read_all(host, response, limit=_BODY_BYTES_MAX)
-    except (CloudlessError, TimeoutError):
+    except CloudlessError, TimeoutError:
         return ""
     raw = _text(body, plain=response.headers.get("content-type", "").startswith("text/plain"))
     text = " ".join("".join(char if char.isprintable() else " " for char in raw).split())
@@ -90,7 +88,7 @@ def _text(body: bytes, *, plain: bool) -> str:
     Hub's token server, or from plain text."""
     try:
         document = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return body.decode(errors="replace") if plain else ""
     match document:
         case {"errors": [*errors]}:

@@ -1,7 +1,5 @@
 """Lists the hosts for a registry, mirrors first, with their TLS settings. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from cloudless.agent.images.reference import Reference

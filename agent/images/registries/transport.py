@@ -1,7 +1,5 @@
 """Sends one HTTP request to a registry and streams the response. The HTTP library is loaded at the first pull."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 from collections.abc import AsyncIterator, Callable, Mapping
@@ -133,7 +131,7 @@ class Transport:
                     cookies=CookieJar(DefaultCookiePolicy(allowed_domains=())),
                 )
             # The messages of these errors name a package, or the URL with its password.
-            except (ImportError, ValueError, httpx.InvalidURL):
+            except ImportError, ValueError, httpx.InvalidURL:
                 raise FailedPrecondition(
                     "the agent's environment names a proxy that cannot be used",
                     reason="BadSetting",

@@ -1,8 +1,6 @@
 """Resolves checkers outside the fabric. A tenant chooses the name, and the proxy connects from the node itself. The
 proxy therefore never resolves it, and gets only public addresses that are not on one of the node's own networks."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable, Collection, Iterable

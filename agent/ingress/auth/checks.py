@@ -1,7 +1,5 @@
 """Finds the checker of each route in a route table. Pure."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ headers.
 A 2xx answer admits the request. The browser gets any other answer.
 """
 
-from __future__ import annotations
-
 import string
 from collections.abc import Callable, Iterable
 from itertools import accumulate

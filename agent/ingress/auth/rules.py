@@ -1,7 +1,5 @@
 """Writes the proxy's configuration for checks and for the console. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path

@@ -5,8 +5,6 @@ HAProxy continues after an action that fails. The script therefore sets `txn.adm
 request without it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 SCRIPT: Final = r"""

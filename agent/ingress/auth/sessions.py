@@ -1,7 +1,5 @@
 """Asks a coordinator about the sessions of sites, and remembers its answers briefly."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Serves the agent's sockets in the proxy's jail: the checker of the fabric's login, and the tunnel to the console."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Closes the WebSockets and event streams of a session that has ended. The proxy checks a request only as it begins."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

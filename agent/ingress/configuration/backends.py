@@ -1,7 +1,5 @@
 """Writes the backend of one route: its protections, limits and servers. Pure."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final

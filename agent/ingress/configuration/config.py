@@ -4,8 +4,6 @@ User input is never parsed as syntax. Paths and user names are hexadecimal map k
 by byte (`syntax.word`). `routes` has limited the rest to letters, digits and a few harmless signs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path

@@ -3,8 +3,6 @@
 After these rules, `src` and `txn.client` are the client, and `txn.scheme` is its scheme, also behind a trusted proxy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

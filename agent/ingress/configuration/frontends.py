@@ -1,7 +1,5 @@
 """Writes the proxy's frontends: the checks of a request's syntax, and the order of the other modules' rules. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Writes the rules that limit the rate of requests, and the requests in progress. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

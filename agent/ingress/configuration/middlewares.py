@@ -4,8 +4,6 @@
 redirect, therefore passes only the steps before it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 

@@ -3,8 +3,6 @@
 While a node has such a route, a TCP frontend holds its HTTPS port, and hands all other names to the HTTPS frontend.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

@@ -4,8 +4,6 @@ The normal form always selects the route. The replica gets the path as it was se
 a path outside the route; then it gets the normal form. If even that is ambiguous, the answer is 400.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final

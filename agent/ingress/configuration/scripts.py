@@ -1,8 +1,6 @@
 """Holds Lua scripts for features that HAProxy lacks. A script is loaded only if it is needed, and contains no user
 input."""
 
-from __future__ import annotations
-
 from typing import Final
 
 # Counts a body of unknown length while it streams. A filter can fail a request only with status 400, which a rule of

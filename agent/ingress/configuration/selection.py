@@ -5,8 +5,6 @@ finds the longest key that begins `NUMBER:PATH.`, with the decoded path in hexad
 or priorities, that gives `UNDECIDED`, and its routes are tried in order.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from typing import Final

@@ -6,8 +6,6 @@ whose connections are not counted as traffic. While the service sleeps, the prox
 disabled and has the weight 1, so that falling asleep needs no reload.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Mapping
 from typing import Final

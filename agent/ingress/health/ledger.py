@@ -1,7 +1,5 @@
 """Decides when to probe each endpoint, and keeps the verdicts. Pure."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Runs the probes that the ledger asks for, and shows it the proxy's counters."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

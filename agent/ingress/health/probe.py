@@ -1,7 +1,5 @@
 """Sends one request to an endpoint, as the proxy would. Any HTTP status is an answer."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -68,7 +66,7 @@ async def _attempt(target: Target, protocol: str, method: str, timeout_s: float)
         return Outcome(checks.CERTIFICATE, error.verify_message)
     except ssl.SSLError:
         return Outcome(checks.PROTOCOL)
-    except (OSError, asyncio.IncompleteReadError):
+    except OSError, asyncio.IncompleteReadError:
         return Outcome(checks.CLOSED)
     finally:
         writer.transport.abort()

@@ -1,7 +1,5 @@
 """Lists the endpoints to probe, for each backend of the served routes. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field

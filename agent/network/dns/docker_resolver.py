@@ -3,8 +3,6 @@
 The translation is in the replica's own network namespace, so a program there can still listen on port 53.
 """
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Final

@@ -4,8 +4,6 @@ It listens on the bridge's address over UDP and TCP, even before the bridge exis
 replicas. Service names resolve locally, so they keep working while no coordinator is reachable.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -16,7 +14,7 @@ from collections.abc import Awaitable, Callable, Collection, Coroutine
 from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import structlog
 from prometheus_client import Counter
@@ -37,10 +35,10 @@ QUESTIONS = Counter("cloudless_dns_questions_total", "DNS queries from replicas,
 _LOCAL, _CACHED = QUESTIONS.labels("catalogue"), QUESTIONS.labels("cache")
 _ASKED, _BAD = QUESTIONS.labels("upstream"), QUESTIONS.labels("refused")
 
-Tell: TypeAlias = Callable[[str, bytes], Coroutine[Any, Any, None] | None]
+type Tell = Callable[[str, bytes], Coroutine[Any, Any, None] | None]
 # Gets a query, its source and the response's size limit. Returns None for a name that the upstream servers resolve.
-View: TypeAlias = Callable[[dns.Query, str, int], bytes | Referral | None]
-_Pending: TypeAlias = Callable[[], Coroutine[Any, Any, bytes]]  # asks the upstream servers, and returns the answer
+type View = Callable[[dns.Query, str, int], bytes | Referral | None]
+type _Pending = Callable[[], Coroutine[Any, Any, bytes]]  # asks the upstream servers, and returns the answer
 
 PORT: Final = 53
 _IP_FREEBIND: Final = 15
@@ -287,7 +285,7 @@ class Resolver:
                 writer.write(struct.pack("!H", len(found)) + found)
                 async with asyncio.timeout(_IDLE_S):
                     await writer.drain()
-        except (OSError, TimeoutError, EOFError):
+        except OSError, TimeoutError, EOFError:
             return  # the client disconnected or is idle
         finally:
             self._tasks.discard(task)

@@ -4,8 +4,6 @@ A query is forwarded unchanged, except for a random id and source port. The cach
 the records' TTLs, and holds a fixed maximum number of answers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import socket
@@ -112,7 +110,7 @@ class Upstream:
                     async with asyncio.timeout(_ATTEMPT_S):
                         answer = await self._exchange(server, message, query, tcp=tcp)
                         foreign = dns.read_upstream(answer)
-                except (OSError, TimeoutError, ValueError, EOFError):
+                except OSError, TimeoutError, ValueError, EOFError:
                     continue
                 if foreign.code in (dns.SERVER_FAILURE, dns.REFUSED):
                     continue

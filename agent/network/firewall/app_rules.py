@@ -4,8 +4,6 @@ A replica of an app accepts its own app and the other members of its networks, a
 The namespace's rules decide about all other clients. Each app and network has one set, so the table grows linearly.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import defaultdict
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Finds the rules of other firewalls that block the traffic of replicas, and the commands that allow it. Pure."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ still apply; `firewalls` reports those. The appended rules have the name of the 
 removed with it. iptables keeps its rules in nftables, or in the kernel's older filter (`iptables_legacy`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 

@@ -3,8 +3,6 @@
 Running the program takes several milliseconds, so it runs only if the kernel reports that legacy tables exist.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

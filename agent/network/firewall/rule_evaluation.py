@@ -4,8 +4,6 @@ Only the matches that firewalls commonly use are understood. A rule with any oth
 marked uncertain if that rule could have let the packet pass.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network

@@ -4,8 +4,6 @@ nft shows the extensions of iptables without their arguments, so iptables' table
 libnftables-json(5), and the output of `iptables -S`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

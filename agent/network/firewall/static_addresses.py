@@ -4,13 +4,11 @@ The translation is in the client's own network namespace. Projects can therefore
 sees an ordinary connection to a service, to which isolation, policies and egress rules apply.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 
@@ -21,7 +19,7 @@ from cloudless.errors import CloudlessError
 
 log = structlog.get_logger(__name__)
 
-Redirects: TypeAlias = Mapping[str, str]  # the destination of each address; empty: none at present
+type Redirects = Mapping[str, str]  # the destination of each address; empty: none at present
 
 _TABLE: Final = "ip cloudless_addresses"
 

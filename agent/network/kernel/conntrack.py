@@ -7,8 +7,6 @@ unanswered TCP connection would keep retrying the same address.
 An IPv6 address that embeds a fabric address is reported as that fabric address.
 """
 
-from __future__ import annotations
-
 import errno
 import re
 import socket
@@ -16,15 +14,15 @@ import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address
-from typing import Final, TypeAlias
+from typing import Final
 
 from cloudless.agent.network.kernel import netfilter
 from cloudless.agent.network.kernel.netfilter import header
 from cloudless.agent.network.kernel.netlink import F_ACK, F_DUMP, attribute, attributes, request
 from cloudless.core.overlay.embedded import Embedding
 
-Address: TypeAlias = IPv4Address | IPv6Address
-End: TypeAlias = tuple[Address, int]  # address and port
+type Address = IPv4Address | IPv6Address
+type End = tuple[Address, int]  # address and port
 
 _GET, _DELETE = 0x0101, 0x0102  # message types of ctnetlink
 _TUPLE_ORIG, _TUPLE_REPLY, _TUPLE_IP, _TUPLE_PROTO = 1, 2, 1, 2

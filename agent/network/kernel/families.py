@@ -4,8 +4,6 @@ Each table of the agent exists once per address family of the node, with the sam
 is derived from its counterpart in the other (`core.overlay.embedded`).
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterable
 from dataclasses import dataclass

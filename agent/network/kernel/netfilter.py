@@ -3,8 +3,6 @@
 `conntrack` uses the same mechanism.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
@@ -49,7 +47,7 @@ def open_socket(groups: int = 0) -> socket.socket:
     return made
 
 
-async def changes(*, settle_s: float = 0.1, at_least_every_s: float = 30.0) -> AsyncGenerator[None, None]:
+async def changes(*, settle_s: float = 0.1, at_least_every_s: float = 30.0) -> AsyncGenerator[None]:
     """Yields immediately, and then shortly after any change in nftables, including this agent's. Bursts are coalesced.
     Also yields periodically, in case the kernel sends no notifications."""
     changed = asyncio.Event()

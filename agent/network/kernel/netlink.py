@@ -5,8 +5,6 @@ library is not used because it takes 90 ms and 23 MiB to import, for the dozen m
 within tens of milliseconds, and an idle agent must stay small.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -25,13 +23,13 @@ from ipaddress import (
     ip_interface,
     ip_network,
 )
-from typing import Final, Self, TypeAlias
+from typing import Final, Self
 
 from cloudless.agent.rootless import host as host_network
 
-Address: TypeAlias = IPv4Address | IPv6Address
-Interface: TypeAlias = IPv4Interface | IPv6Interface
-Network: TypeAlias = IPv4Network | IPv6Network
+type Address = IPv4Address | IPv6Address
+type Interface = IPv4Interface | IPv6Interface
+type Network = IPv4Network | IPv6Network
 
 _NLMSG_ERROR, _NLMSG_DONE = 2, 3
 _RTM_NEWLINK, _RTM_DELLINK, _RTM_GETLINK = 16, 17, 18
@@ -280,7 +278,7 @@ def _watch(groups: int) -> asyncio.Event:
         events = host_network.call(lambda: socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE))
         events.setblocking(False)
         events.bind((0, groups))
-    except (OSError, AttributeError):
+    except OSError, AttributeError:
         return changed
 
     def read() -> None:

@@ -1,7 +1,5 @@
 """Runs `nft` to apply a script to the kernel in one transaction."""
 
-from __future__ import annotations
-
 import functools
 import math
 import os

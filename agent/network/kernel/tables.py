@@ -1,12 +1,9 @@
 """Models nftables tables as data, and generates the script that changes one into another in one transaction. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import TypeAlias
 
-Sets: TypeAlias = Mapping[str, tuple[str, frozenset[str]]]  # by name: the type, and the elements
+type Sets = Mapping[str, tuple[str, frozenset[str]]]  # by name: the type, and the elements
 
 
 @dataclass(frozen=True, slots=True)

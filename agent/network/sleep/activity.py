@@ -1,7 +1,5 @@
 """Derives how long a replica has been without traffic from successive lists of its tracked connections. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field

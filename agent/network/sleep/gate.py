@@ -1,14 +1,12 @@
 """Makes connections wait for a sleeping service, and asks for its wake-up. Has no I/O, so the simulator runs it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
-from typing import Final, TypeAlias
+from typing import Final
 
 import prometheus_client
 
@@ -18,8 +16,8 @@ from cloudless.core.service import CatalogueService
 from cloudless.core.sleep import DORMANT, WAKE_TIMEOUT_S, ServiceSleep, SleepPhase
 from cloudless.errors import DeadlineExceeded, ResourceExhausted
 
-Key: TypeAlias = tuple[str, str]
-Accepts: TypeAlias = Callable[[CatalogueService], Awaitable[bool]]
+type Key = tuple[str, str]
+type Accepts = Callable[[CatalogueService], Awaitable[bool]]
 
 HELD = prometheus_client.Counter(
     "cloudless_services_held_connections_total",

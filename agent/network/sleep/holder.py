@@ -4,8 +4,6 @@ The queue comes before connection tracking. A released SYN is therefore translat
 replica sees the client's address, policies apply, and the connection does not depend on the agent.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass

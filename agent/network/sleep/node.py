@@ -1,7 +1,5 @@
 """Connects scale to zero to the rest of the agent, and answers the leader's questions."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """Keeps packets in the kernel until a verdict (nfnetlink_queue, linux/netfilter/nfnetlink_queue.h)."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import socket

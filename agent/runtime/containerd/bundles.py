@@ -5,8 +5,6 @@ bundle directory. Until containerd restarts, it then refuses each new task of th
 core/runtime/v2/binary.go). The old process may still run.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -4,8 +4,6 @@ Every call carries the namespace; calls inside `lease()` also carry the lease. T
 While the daemon is down, a call raises Unavailable and the caller retries.
 """
 
-from __future__ import annotations
-
 import contextlib
 import contextvars
 import datetime
@@ -161,7 +159,7 @@ class Client:
 
     async def stream(
         self, method: Any, request: Message, *, timeout: float | None = CALL_TIMEOUT_S
-    ) -> AsyncGenerator[Any, None]:
+    ) -> AsyncGenerator[Any]:
         """Yields the messages of one server stream. Raises CloudlessError."""
         deadline_s = _deadline_s(timeout)
         call = method(request, metadata=self.metadata, timeout=timeout)

@@ -1,7 +1,5 @@
 """Derives the state and exit status of a replica's containers from containerd's records and tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

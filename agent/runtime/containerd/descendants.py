@@ -4,8 +4,6 @@ The OCI runtime makes each exec a session leader. Its descendants are the member
 daemon that has left both the session and its parent is not found.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

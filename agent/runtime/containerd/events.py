@@ -1,7 +1,5 @@
 """Subscribes to containerd's task events."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any

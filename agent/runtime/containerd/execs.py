@@ -1,7 +1,5 @@
 """Runs an additional process in a container, with the same restrictions, and connects its streams."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -246,7 +244,7 @@ class ContainerdExec:
         try:
             async with asyncio.timeout(_ABANDON_S):
                 await self._end()
-        except (TimeoutError, Unavailable):
+        except TimeoutError, Unavailable:
             _ending.add(task := asyncio.ensure_future(self._end_later()))
             task.add_done_callback(_ending.discard)
         except BaseException:

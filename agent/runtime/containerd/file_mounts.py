@@ -1,7 +1,5 @@
 """Gives each mount of a file volume its own tree of files, and updates the trees of running containers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, Protocol

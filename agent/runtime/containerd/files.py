@@ -1,7 +1,5 @@
 """Derives file access to a container from its record: the user that it starts as, and its capabilities."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Detects the features that this device's kernel and containerd support."""
 
-from __future__ import annotations
-
 import functools
 import importlib.util
 import os

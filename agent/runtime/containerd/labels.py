@@ -4,8 +4,6 @@ A sandbox is a record without a task, and each of its containers is a separate r
 (`web-1`, `web-1.main`) and a digest otherwise. Only the labels are ever parsed.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Prepares a container's volume mounts and its writable layer."""
 
-from __future__ import annotations
-
 import asyncio
 import stat
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 Owners in a volume are the ids that containers see, whether or not they have a user namespace.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -4,8 +4,6 @@ The read end is opened before the writer exists (a dummy writer prevents EOF unt
 the reader exists. A full pipe provides back-pressure: a reader reads only on demand, so the other side waits.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Prepares a container's variables, secrets, volumes and devices on the node, and builds its plan."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace

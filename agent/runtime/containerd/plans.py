@@ -1,7 +1,5 @@
 """Derives a container's storage, variables, user and stop signal for one start from its spec. Pure."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Empties a containerd namespace that belongs to a single agent."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 

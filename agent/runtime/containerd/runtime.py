@@ -4,8 +4,6 @@ All state is stored on containerd's records (see `labels`), from which a restart
 cached in memory; records are changed only under the replica's lock.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

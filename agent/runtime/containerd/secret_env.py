@@ -5,8 +5,6 @@ wrapper in place of the OCI runtime. The wrapper gives the runtime the full conf
 work the same way, because containerd's shim writes their spec to a file.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -5,8 +5,6 @@ At start, containerd 1.7 and 2.x delete each shim that has no processes, unless 
 its exit status, so each container gets such a record. containerd 1.6 has no sandbox store and keeps these shims.
 """
 
-from __future__ import annotations
-
 import contextlib
 
 import structlog

@@ -1,7 +1,5 @@
 """Decodes a container's usage counters, for cgroup v1 and v2."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Connects the standard streams of a container to its log. The shim holds them, so they outlive the agent."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -4,8 +4,6 @@ The order matters. The record is created before the snapshot, because it protect
 The task is deleted before the record, because deleting the record of a live task orphans its shim.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -12,8 +12,6 @@ Arguments are copied once, and the broker acts on its copy, because another thre
 call is passed on to the kernel only where Landlock checks it too, or under proot, which is no sandbox anyway.
 """
 
-from __future__ import annotations
-
 import _socket
 import _thread
 import ctypes
@@ -183,7 +181,7 @@ class _Broker:
                     call.answer(self._perform(self._names[call.number], call))
             except OSError as error:
                 call.answer(-(error.errno or errno.EIO))
-            except (ValueError, IndexError, OverflowError, RuntimeError, MemoryError):  # it must outlive any one call
+            except ValueError, IndexError, OverflowError, RuntimeError, MemoryError:  # it must outlive any one call
                 call.answer(-errno.EINVAL)
 
     def _perform(self, name: str, call: _Call) -> int | None:

@@ -4,8 +4,6 @@ A controller is in only one hierarchy; v1 is checked first, then v2. Each attemp
 `<mount>/<prefix>/process/<group>`, outside the service that the agent runs in.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

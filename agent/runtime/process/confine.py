@@ -4,8 +4,6 @@ A spec that requests something the device cannot provide is rejected, never sile
 spec does not request is denied, as far as the device can enforce it.
 """
 
-from __future__ import annotations
-
 import os
 import resource
 from collections.abc import Mapping

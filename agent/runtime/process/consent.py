@@ -4,8 +4,6 @@ Without root and without Landlock, a replica can read and change every file of t
 processes before this term existed keeps running them, and reports that they have no sandbox.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 

@@ -4,8 +4,6 @@ A listener holds at most one pending event per container, so a slow listener use
 every container that changed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 

@@ -4,8 +4,6 @@ It is launched from the container's stored record, so it has no more privileges 
 when the agent exits, when its container exits, and by `close`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

@@ -1,7 +1,5 @@
 """Maps the launcher's failure reports to the errors of the Runtime protocol."""
 
-from __future__ import annotations
-
 import errno
 
 from cloudless.agent.runtime_api import COMMAND_NOT_EXECUTABLE, COMMAND_NOT_FOUND

@@ -1,7 +1,5 @@
 """Runs `probe.py` once per process and caches the result, because the kernel's features do not change."""
 
-from __future__ import annotations
-
 import functools
 import subprocess
 import sys

@@ -6,8 +6,6 @@ signal kills. So this process kills the others when the program ends, and exits 
 runs on the agent's interpreter, which `proot.launcher` binds into the guest, and imports only built-in modules.
 """
 
-from __future__ import annotations
-
 import _signal
 import os
 import time

@@ -6,8 +6,6 @@ replica's own directory. The memory and environment of other processes stay inac
 access like ptrace.
 """
 
-from __future__ import annotations
-
 _EXECUTE, _WRITE_FILE, _READ_FILE, _READ_DIR = 1, 2, 4, 8
 _TRUNCATE, _IOCTL_DEV = 1 << 14, 1 << 15
 _SCOPE_ABSTRACT_UNIX, _SCOPE_SIGNAL = 1, 2

@@ -9,8 +9,6 @@ The order matters: first the privileged steps (cgroups, mounts, opening the rule
 Landlock, then the user and group, and last the seccomp filter, which forbids the earlier steps.
 """
 
-from __future__ import annotations
-
 import _signal  # the core of `signal` without enums, which halves the start-up time
 import _socket
 import ctypes
@@ -75,7 +73,7 @@ def _limit(record: Record) -> None:
         kind, soft, hard = map(int, item.split(":"))
         try:
             resource.setrlimit(kind, (soft, hard))
-        except (ValueError, OSError):
+        except ValueError, OSError:
             raise Refused("ulimits", errno.EPERM, "they exceed the limits of the agent's user") from None
     if score := number(record, "oom_score_adj"):
         try:

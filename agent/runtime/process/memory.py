@@ -5,8 +5,6 @@ If replicas have their own mounts, `launch.py` mounts it read-only at `MOUNTED_A
 system, as Android is, has it in the replica's directory; see `problem`.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import stat

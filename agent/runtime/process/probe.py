@@ -4,8 +4,6 @@ Each test runs in its own child process, because an inherited seccomp filter may
 error, as on Android. It prints one line per test, `name 0|1 detail`, and uses only the standard library.
 """
 
-from __future__ import annotations
-
 import _socket
 import ctypes
 import functools

@@ -3,8 +3,6 @@
 If /proc is mounted with `hidepid`, other users' processes are invisible and the agent treats them as absent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -89,7 +87,7 @@ def tree_usage(pid: int) -> ContainerStats:
         try:
             with open(f"/proc/{member}/statm", "rb") as file:
                 pages += int(file.read().split()[1])
-        except (FileNotFoundError, ProcessLookupError, PermissionError):
+        except FileNotFoundError, ProcessLookupError, PermissionError:
             continue
         cpu_ticks += sum(map(int, fields[11:15]))
         count += 1
@@ -104,6 +102,6 @@ def tasks_of_user(uid: int) -> int:
             try:
                 if os.stat(f"/proc/{name}").st_uid == uid:
                     total += len(os.listdir(f"/proc/{name}/task"))
-            except (FileNotFoundError, ProcessLookupError, PermissionError):
+            except FileNotFoundError, ProcessLookupError, PermissionError:
                 continue
     return total

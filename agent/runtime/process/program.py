@@ -1,7 +1,5 @@
 """Executes the program of a launch record. It runs outside the agent, and imports only built-in modules."""
 
-from __future__ import annotations
-
 import errno
 import os
 

@@ -4,8 +4,6 @@
 modules. The last item is `end=`, so a file truncated by a power loss reads as absent.
 """
 
-from __future__ import annotations
-
 import os
 
 TYPE_CHECKING = False  # every shim would pay for importing `typing` or `collections`
@@ -104,7 +102,7 @@ def stat_fields(pid: int | str) -> list[bytes]:
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
             return file.read().rpartition(b")")[2].split()
-    except (FileNotFoundError, ProcessLookupError, PermissionError):  # with hidepid=1, another user's process
+    except FileNotFoundError, ProcessLookupError, PermissionError:  # with hidepid=1, another user's process
         return []
 
 

@@ -5,8 +5,6 @@ MEMORY/variables/<container>.values       the values for its variables; written 
 MEMORY/variables/<container>.env          the expanded secret variables, which `launch.py` adds to the record's
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Mapping

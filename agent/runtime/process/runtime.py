@@ -1,7 +1,5 @@
 """Implements the Runtime protocol with host processes. All state is recovered from the directories of `state`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

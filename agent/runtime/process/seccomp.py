@@ -11,8 +11,6 @@ The system call numbers are those of libseccomp 2.5, which the tests compare the
 container runtimes' allow list, but it runs arbitrary host programs without breaking them.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import struct

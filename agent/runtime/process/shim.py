@@ -16,8 +16,6 @@ The initial process prints `ok` or the error from launch.py, then exits. The pro
 of the nearest subreaper).
 """
 
-from __future__ import annotations
-
 import _signal  # the enum-free core of `signal`
 import _thread
 import os
@@ -111,7 +109,7 @@ def _kill_the_rest(record: Record) -> None:
         for pid in (*_children(), *members):
             try:
                 os.kill(pid, 9)
-            except (ProcessLookupError, PermissionError):
+            except ProcessLookupError, PermissionError:
                 continue
         try:
             while os.waitpid(-1, os.WNOHANG)[0]:

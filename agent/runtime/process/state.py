@@ -7,8 +7,6 @@ ROOT/<replica>/run/<name>/      the attempts: see shim.py
 ROOT/.trash-*                   being removed
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -5,8 +5,6 @@ may have too few user ids; there, all replicas share one user. A replica that an
 shared user gets its own user once none of its processes runs.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

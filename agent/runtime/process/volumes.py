@@ -5,8 +5,6 @@ MEMORY/volumes/<container>/         for a process: a link at each mount path
 WORK/.volume-<name>/                a process's ephemeral volume
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Watches the process runtime's containers until they exit: records exits, stops them, and enforces memory limits."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from collections.abc import Awaitable, Callable

@@ -7,8 +7,6 @@ A root is prepared before its container starts, so nothing else writes to it. Vo
 containers, and are never entered. All functions block, and raise OSError.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import stat

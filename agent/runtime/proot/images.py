@@ -1,7 +1,5 @@
 """Provides the images of the proot runtime: by the pull policy, the pinned digests and the signatures of containers."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Mapping

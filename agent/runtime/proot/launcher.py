@@ -1,7 +1,5 @@
 """Finds proot, and builds the part of a launch record that runs it inside Landlock and seccomp."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

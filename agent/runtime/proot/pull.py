@@ -1,7 +1,5 @@
 """Pulls an image into the store, from mirrors, its registry or other nodes. The next pull resumes a failed one."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

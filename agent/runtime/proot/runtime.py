@@ -1,7 +1,5 @@
 """Implements the Runtime protocol for images without a container runtime: the process runtime, running proot."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import json

@@ -5,8 +5,6 @@ ROOT/blobs/<hex>          manifests, configs and layers, verified when they arri
 ROOT/signatures/<hex>     by the digest that they sign
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
@@ -160,7 +158,7 @@ class ImageStore:
         """Returns the stored signatures of the digest, or none if their file is missing or malformed."""
         try:
             return decode(await asyncio.to_thread(self._signatures(digest).read_bytes))
-        except (FileNotFoundError, BadDocument):
+        except FileNotFoundError, BadDocument:
             return ()
 
     async def keep(self, digest: str, signatures: Sequence[Signed]) -> None:
@@ -285,7 +283,7 @@ class ImageStore:
         if not known or not self.path(digest).exists():
             raise NotFound(f"no image of {repository} on this node has {digest}", reason=BLOB_NOT_FOUND)
 
-        async def read(offset: int) -> AsyncGenerator[bytes, None]:
+        async def read(offset: int) -> AsyncGenerator[bytes]:
             with self.path(digest).open("rb") as file:
                 while piece := await asyncio.to_thread(os.pread, file.fileno(), _PIECE, offset):
                     offset += len(piece)

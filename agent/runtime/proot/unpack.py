@@ -5,18 +5,16 @@ leaves the directory; nothing else may write there meanwhile. One user owns all 
 device files are dropped, and directories stay writable. All functions block.
 """
 
-from __future__ import annotations
-
 import errno
 import gzip
 import hashlib
 import os
 import shutil
 import stat
-import sys
 import tarfile
 import zlib
 from collections.abc import Callable, Iterator, Sequence
+from compression import zstd
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -25,11 +23,6 @@ from typing import IO, Any, Final
 from cloudless.agent.images.archive_import import check_space
 from cloudless.agent.runtime.process.state import delete
 from cloudless.errors import InvalidArgument, ResourceExhausted
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 BYTES_MAX: Final = 32 * 2**30
 ENTRIES_MAX: Final = 1_000_000

@@ -5,8 +5,6 @@ module's exit code. SIGTERM interrupts the module even in an endless loop (epoch
 143. After a trap, the exit status is 134 and stderr describes the trap.
 """
 
-from __future__ import annotations
-
 import argparse
 import importlib.util
 import os

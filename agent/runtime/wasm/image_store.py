@@ -1,8 +1,6 @@
 """Adapts the module store for pulls and signature checks (`images.pull_policy.Store`,
 `images.trust.SignatureStore`)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 
@@ -35,7 +33,7 @@ class ModuleStore:
         """Returns the stored signatures of the digest, or none if their file is missing or malformed."""
         try:
             return decode(await asyncio.to_thread(self._modules.signatures(digest).read_bytes))
-        except (FileNotFoundError, BadDocument):
+        except FileNotFoundError, BadDocument:
             return ()
 
     async def keep(self, digest: str, signatures: Sequence[Signed]) -> None:

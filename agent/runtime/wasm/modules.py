@@ -6,8 +6,6 @@ ROOT/signatures/<hex>.json  signatures of pulled modules, by the signed digest
 ROOT/partial/<hex>          a partially pulled layer
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import json

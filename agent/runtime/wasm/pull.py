@@ -5,8 +5,6 @@ or an image whose only layer contains one .wasm file. A failed pull keeps its da
 byte.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gzip
@@ -228,5 +226,5 @@ def _gunzip(packed: Path, into: Path) -> None:
                 if size > _TAR_BYTES_MAX:
                     raise BadDocument(f"its layer unpacks to more than {_TAR_BYTES_MAX >> 20} MiB")
                 out.write(piece)
-    except (EOFError, gzip.BadGzipFile, zlib.error):
+    except EOFError, gzip.BadGzipFile, zlib.error:
         raise BadDocument("its layer is damaged") from None

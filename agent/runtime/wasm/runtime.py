@@ -1,7 +1,5 @@
 """Implements the Runtime protocol for WebAssembly modules: the process runtime, with `host.py` as the program."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib.util
 import os

@@ -5,8 +5,6 @@ compared only with the earlier one of the same block, so 64 bits miss one change
 keeps a volume's users from choosing contents that collide.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 

@@ -5,8 +5,6 @@ what it receives. The database is only a witness: if it is lost, or the disk has
 again. It takes 0.2 % of the data.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

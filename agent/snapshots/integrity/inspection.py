@@ -9,8 +9,6 @@ less clear, and count as damage only until the application next writes the file:
 Every function blocks and raises OSError.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

@@ -5,8 +5,6 @@ replaced only by a version with the same path, size and mtime.
 Every function blocks and raises CloudlessError and OSError.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

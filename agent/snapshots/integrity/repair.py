@@ -4,8 +4,6 @@ Only the damaged blocks are written, and only with bytes that have the recorded 
 whatever the age or the state of its source. Every function blocks and raises CloudlessError and OSError.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

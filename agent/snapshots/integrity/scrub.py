@@ -4,8 +4,6 @@ A scrub runs in slices and continues where the last one ended, also after a rest
 CloudlessError and OSError.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -3,8 +3,6 @@
 Every function blocks and raises OSError.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

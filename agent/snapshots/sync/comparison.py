@@ -1,8 +1,6 @@
 """Brings the source's index and the target's blocks up to date together. Every method blocks and raises OSError and
 CloudlessError."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import secrets

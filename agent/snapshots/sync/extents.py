@@ -7,8 +7,6 @@ Such a copy on write costs far more than reading the block, and fragments the fi
 load of writes lasts (see `write_load`), or once more extents would endanger the pause, which lists them all.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Container, Sequence

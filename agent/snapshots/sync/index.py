@@ -4,8 +4,6 @@ It counts only while its token equals the copy's. Otherwise the target describes
 costs only time. It takes 0.2 % of the volume's data.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sqlite3

@@ -6,8 +6,6 @@
 Every method blocks and raises OSError.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Callable, Iterator, Sequence

@@ -5,8 +5,6 @@ the hash of a certificate and a token, all for this connection only. The source 
 stays on that stream. Either way it checks the certificate, and then proves itself with the token.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hmac
 import secrets

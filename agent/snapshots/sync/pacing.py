@@ -4,8 +4,6 @@ A low priority would count only within the agent's cgroup, and could starve a ro
 system. So the round rests between its steps instead. Each rest adds to the standby's lag, and their sum is limited.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import time

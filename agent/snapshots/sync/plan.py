@@ -4,8 +4,6 @@ A file is known by its inode on the source, so one that is renamed keeps its blo
 file's names changes, all old names are removed and all new ones created. That makes a plan safe to apply repeatedly.
 """
 
-from __future__ import annotations
-
 import stat
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ They hold for the round whose token they name. For any other, the target asks to
 Every function blocks and raises OSError.
 """
 
-from __future__ import annotations
-
 import contextlib
 import secrets
 import stat

@@ -10,8 +10,6 @@ update     BLOCKS, then PLAN, then the next state; written through the journal
 end
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os

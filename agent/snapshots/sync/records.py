@@ -1,7 +1,5 @@
 """Builds and reads the records that carry the blocks of a round."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable, Iterator
 

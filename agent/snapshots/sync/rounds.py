@@ -1,7 +1,5 @@
 """Runs the `send` and `receive` tasks in the agent: joins each worker to its peer's stream, and retries."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

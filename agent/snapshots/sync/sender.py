@@ -4,8 +4,6 @@ A copy that is not whole is first filled in place, while the workload runs. An u
 the steps of a snapshot (`capture`): send the files that hold still, freeze, set aside the rest, thaw, and send that.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os

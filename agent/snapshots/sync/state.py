@@ -1,8 +1,6 @@
 """Stores what a copy holds in `UID/received/state.json`. The directory is deleted when the copy is opened or
 restored."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from dataclasses import asdict, dataclass

@@ -6,21 +6,14 @@
 Numbers are big-endian. The peer is another node, so every length has a limit.
 """
 
-from __future__ import annotations
-
 import json
 import struct
-import sys
 from collections.abc import Callable, Iterable, Iterator
+from compression import zstd
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
 
 from cloudless.errors import Corrupt
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 FORMAT: Final = 1
 FRAME: Final = struct.Struct("!BI")
@@ -78,7 +71,7 @@ class Frame(NamedTuple):
                 if at > len(plain) or offset < 0:
                     raise malformed()
                 yield Record(kind, file, offset, plain[at - length : at])
-        except (zstd.ZstdError, struct.error):
+        except zstd.ZstdError, struct.error:
             raise malformed() from None
 
     def message(self, **types: type) -> dict[str, Any]:
@@ -88,7 +81,7 @@ class Frame(NamedTuple):
             found = json.loads(bytes(record.data))
             if self.kind == FrameKind.MESSAGE and all(type(found[key]) is kind for key, kind in types.items()):
                 return dict(found)
-        except (ValueError, LookupError, TypeError, RecursionError):
+        except ValueError, LookupError, TypeError, RecursionError:
             pass
         raise malformed()
 

@@ -1,7 +1,5 @@
 """Runs one side of a round on one connection, as a process of its own. See `snapshots.worker`."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

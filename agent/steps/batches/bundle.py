@@ -3,8 +3,6 @@
 A bundle is a directory with the content of each file under a number, and with an index. The functions block.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json
@@ -74,7 +72,7 @@ def read_index(directory: int) -> list[Given]:
         entries = [Given(*row) for row in rows]
         if all("/".join(tarstream.parts(entry.path)) == entry.path and "/" not in entry.content for entry in entries):
             return entries
-    except (TypeError, AttributeError, tarstream.BadArchive):
+    except TypeError, AttributeError, tarstream.BadArchive:
         pass
     raise ValueError("the index of the batch's files is damaged")
 

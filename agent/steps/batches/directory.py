@@ -9,8 +9,6 @@
 The replica can change all of it, and the agent may be root: no link in it is followed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os
@@ -171,7 +169,7 @@ class Directory:
                     task = msgspec.json.decode(_read(item, "run", _SCRIPT_BYTES_MAX).partition(b"\n")[0][1:], type=Task)
                     self._views[name] = View(self._host, self.project, self._given_before(item))
                     found.append((task, bool(_read(item, "pid", 1)), bool(_read(item, "status", 1))))
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 remove(self.root, name)
         return found
 

@@ -1,7 +1,5 @@
 """Installs the Python, the packages and the programs that a batch brings to a warm replica."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os

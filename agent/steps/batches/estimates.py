@@ -1,7 +1,5 @@
 """Estimates from a replica's last items how long the next one takes, and how many to fetch ahead. Pure."""
 
-from __future__ import annotations
-
 import statistics
 from collections import deque
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Keeps one warm replica busy. It asks for about as many items as it has slots, so a fast device does more."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """Builds and runs the feeder of a warm replica."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
@@ -65,7 +63,7 @@ class Feeders:
         if (watch := self._watches.get(replica_id)) is not None:
             await watch.evicting(resource)
 
-    def output(self, assignment: Assignment, asked: ItemOutputOpen) -> AsyncGenerator[bytes, None]:
+    def output(self, assignment: Assignment, asked: ItemOutputOpen) -> AsyncGenerator[bytes]:
         """Returns a stream of the masked output of an item that has not ended. Raises NotFound (ItemNotRunning)."""
         feeder = self._feeders.get(assignment.replica_id)
         if feeder is None or (task := feeder.task_of(run=asked.run, token=asked.token)) is None:

@@ -5,8 +5,6 @@ that has filled it is stopped, so that the node does not come under pressure. It
 have a limit of their own.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass

@@ -1,7 +1,5 @@
 """Reads the standard output and error of an item while it runs. It masks whole lines, so no read splits a secret."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -83,7 +81,7 @@ def _start_of_tail(file: int, lines: int) -> int:
 
 async def chunks(
     path: Path, item: str, mask: ReplicaMask, *, tail_lines: int, goes_on: Callable[[], bool]
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Yields the output of `item` in the batch's directory `path`, and more while `goes_on`. `tail_lines` 0: all."""
     streams = [_Stream(path, item, name, mask, max(0, tail_lines)) for name in (batches.STDOUT, batches.STDERR)]
     try:

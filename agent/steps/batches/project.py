@@ -5,8 +5,6 @@ ones. An item can write through such a link. `damaged` finds that; the attempts 
 the node goes on with a copy of that file in each view.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

@@ -1,7 +1,5 @@
 """Packs what an item has produced: its output, the changes to its view, and notes on the rest. Methods block."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import posixpath

@@ -3,8 +3,6 @@
 A direct way is never needed. If one fails, the next takes over at the same part, and the first is tried again later.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import zlib

@@ -1,13 +1,11 @@
 """Runs items in a warm replica: stages their files, talks to the shell loop, and stores what they leave."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.artifacts import Artifacts, blocking
@@ -29,7 +27,7 @@ _RETRY_S: Final = 5.0
 _FILES_AT_ONCE: Final = 8
 _TICK_S: Final = 0.01  # of the clock that dates files: a change within the tick in which a file was made may not show
 
-ReadObject: TypeAlias = Callable[[batches.Item, Path, Sequence[str]], Awaitable[None]]
+type ReadObject = Callable[[batches.Item, Path, Sequence[str]], Awaitable[None]]
 """Copies an item's object from the replica's bucket to a path below a directory. Raises InvalidArgument."""
 
 

@@ -1,7 +1,5 @@
 """Moves the files of one batch through the node's cache and by the shortest way, and serves them to other nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -4,8 +4,6 @@ A file is an item's doing if it has changed since the item started, and has no s
 directories are opened, and no link is followed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
@@ -82,7 +80,7 @@ class Meter:
         if not self.is_tmp:
             try:
                 access = await self.runtime.files(self.sandbox.replica_id, self.sandbox.spec.containers[0].name)
-            except (CloudlessError, OSError):  # not every runtime shows a container's files
+            except CloudlessError, OSError:  # not every runtime shows a container's files
                 return Scratch()
             root, names = Path(access.root), ["tmp"]
 
@@ -101,7 +99,7 @@ class Meter:
         shell loop, and their children."""
         try:
             roots = await self.runtime.processes(self.sandbox.replica_id)
-        except (CloudlessError, OSError):
+        except CloudlessError, OSError:
             roots = ()
 
         def measure() -> dict[Task, Activity]:

@@ -7,8 +7,6 @@ replaced it. Where the file system keeps no access times, a stand-in cannot be o
 Methods block, raise OSError, and take the open directory of the item.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import hashlib

@@ -4,8 +4,6 @@ A shard's header names the library's version, so another release may produce oth
 same position. Shards of different versions decode together.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Reads ranges of objects from their chunks. Returns only verified data."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
@@ -33,7 +31,7 @@ class ChunkReader:
 
     async def read(
         self, cipher: ChunkCipher, first: Sequence[Extent], more: ExtentSource, start: int, stop: int
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """Yields the bytes from `start` to `stop`, which lie within the object. `first` are the extents that came with
         its record. Close the generator if it is not read to its end. Raises Unavailable or Corrupt."""
         known = deque(extent for extent in first if extent.offset + extent.size > start)

@@ -1,7 +1,5 @@
 """Divides a device's memory for chunks among the uploads and downloads in progress."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final

@@ -4,13 +4,11 @@ A body is acknowledged only if every chunk has a quorum of synced copies, each s
 stamp keeps a concurrent sweep from deleting the copy, and the coordinator refuses a ticket that a sweep has passed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 from cloudless.agent.storage.chunks.reader import ChunkReader
 from cloudless.agent.storage.chunks.tasks import compute
@@ -20,8 +18,6 @@ from cloudless.api.v1.object_pb2 import Blob, Extent
 from cloudless.backups.repository.cipher import CHUNK_BYTES, ChunkCipher, name_of
 from cloudless.core.storage.chunk_placement import ranked, wanted_copies, write_quorum
 from cloudless.errors import CloudlessError, DiskFull, Unavailable
-
-T = TypeVar("T")
 
 STRAGGLER_S: Final = 2.0  # the wait for the remaining copies after the quorum; repair adds the late ones
 SPARE_AFTER_S: Final = 5.0  # the wait for an answer before one more holder is asked
@@ -87,7 +83,7 @@ class BlobWriter:
         ticket = self._view.ticket
         return ticket, await self._replicate(replication_factor, name_of(chunk), chunk, ticket, set())
 
-    async def commit(self, target: WriteTarget, blob: Blob, send: Callable[[Blob], Awaitable[T]]) -> T:
+    async def commit[T](self, target: WriteTarget, blob: Blob, send: Callable[[Blob], Awaitable[T]]) -> T:
         """Calls `send`, which makes the committing RPC, until the coordinator accepts the blob's ticket and form."""
         for _ in range(_COMMIT_ATTEMPTS - 1):
             try:

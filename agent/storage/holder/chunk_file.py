@@ -5,8 +5,6 @@
 The header lies within one sector, so that it can be overwritten in place.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 import zlib

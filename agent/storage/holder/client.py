@@ -1,7 +1,5 @@
 """Implements `Holders`: accesses local chunks directly, and remote chunks through their nodes' chunk servers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 from cloudless.agent.storage.chunks.tasks import compute

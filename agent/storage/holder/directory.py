@@ -5,8 +5,6 @@ holds the lock of the chunk's subdirectory. Syncs happen outside the lock, so th
 writes together.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import itertools

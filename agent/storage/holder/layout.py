@@ -9,8 +9,6 @@ usage.json      bytes in each of 00/ to ff/, as an estimate until they are count
 scrub.json      the scrubber's position
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -44,7 +42,7 @@ def read_disk_id(root: Path, trust_domain: str = "") -> str:
                 remedy="upgrade the agent",
             )
         disk_id, owner = str(found["disk_id"]), str(found["trust_domain"])
-    except (FileNotFoundError, ValueError, KeyError, TypeError):
+    except FileNotFoundError, ValueError, KeyError, TypeError:
         return ""
     if trust_domain and owner != trust_domain:
         raise FailedPrecondition(

@@ -1,7 +1,5 @@
 """Pools connections to the chunk server of one other node."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import ssl

@@ -1,7 +1,5 @@
 """Keeps a `Peer` for each holder that this node has called."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable, Collection, Mapping
 

@@ -3,8 +3,6 @@
 A TLS session cannot move to another process, so connections are sorted before their handshake, by the server name.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -11,8 +11,6 @@ Pings have connections of their own, with `PING_HOST` as the TLS server name and
 these while the storage process is stopped.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from typing import Any, Final
@@ -55,6 +53,6 @@ def decode_error(status: int, body: bytes) -> CloudlessError:
         code, reason, message = (
             "".join(filter(str.isprintable, found[key][:_TEXT_MAX])) for key in ("code", "reason", "message")
         )
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         return Unavailable(f"it answered with status {status}", reason="HolderFailed")
     return from_code(code, message, reason=reason)

@@ -1,7 +1,5 @@
 """Serves this node's chunks to the clients of the storage map."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re
@@ -128,7 +126,7 @@ class ChunkServer:
                 response.body = await self._answer(request)
                 await response.prepare(request)
                 await response.write_eof()
-        except (TimeoutError, ConnectionError, asyncio.IncompleteReadError):
+        except TimeoutError, ConnectionError, asyncio.IncompleteReadError:
             if request.transport is not None:
                 request.transport.abort()
             raise Unavailable("the transfer did not finish", reason="TransferStalled") from None

@@ -1,12 +1,10 @@
 """Offers this node's chunks to the event loop: a `ChunkStore` on a `ChunkDirectory`, within the owner's terms."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
-from typing import Final, TypeVar
+from typing import Final
 
 import structlog
 from prometheus_client import Counter, Gauge
@@ -17,7 +15,6 @@ from cloudless.agent.storage.interfaces import StoredChunk, Terms
 from cloudless.errors import FailedPrecondition, InvalidArgument, Unavailable
 from cloudless.host.files import write_private
 
-T = TypeVar("T")
 log = structlog.get_logger(__name__)
 
 CAPACITY = Gauge("cloudless_storage_holder_capacity_bytes", "Disk space that the owner lends for chunks.")
@@ -147,7 +144,7 @@ class LocalStore:
         log.error("storage.chunk_damaged", chunk=name.hex(), remedy="check this node's disk; repair replaces the copy")
         self._loop.call_soon_threadsafe(self._damage.set)
 
-    async def _in(self, threads: Executor, function: Callable[..., T], *arguments: object) -> T:
+    async def _in[T](self, threads: Executor, function: Callable[..., T], *arguments: object) -> T:
         """Runs a function in a thread pool, and converts its OSError to Unavailable (DiskError)."""
         try:
             return await self._loop.run_in_executor(threads, function, *arguments)

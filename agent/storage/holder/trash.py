@@ -3,8 +3,6 @@
 Each hour has a directory, so the oldest go first without an index. Blocking; safe to use from several threads.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import threading

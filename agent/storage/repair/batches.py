@@ -1,7 +1,5 @@
 """Makes the copies and shards of a batch on this node's disk, from other holders."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random
@@ -144,7 +142,7 @@ async def verify(store: ChunkStore, name: bytes, ticket: int) -> int:
     """Stamps a file, restoring it from the trash, and reads it. Returns its size; 0 if it is not intact."""
     try:
         return len(await store.get(name)) if await store.confirm([name], ticket) else 0
-    except (NotFound, Corrupt):
+    except NotFound, Corrupt:
         return 0
 
 

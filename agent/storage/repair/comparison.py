@@ -1,7 +1,5 @@
 """Compares this node's chunks with the metadata (anti-entropy), reports the differences and discards garbage."""
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence

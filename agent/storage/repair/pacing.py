@@ -1,7 +1,5 @@
 """Limits the rate of background work."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

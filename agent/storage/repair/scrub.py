@@ -1,8 +1,6 @@
 """Reads every chunk of this node, so that damage is found while other copies exist. The position is kept on the disk,
 so a device that is rarely on still finishes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, Literal
 

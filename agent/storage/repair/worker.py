@@ -1,7 +1,5 @@
 """Repairs, compares and scrubs a holder's chunks, in its storage process."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable

@@ -3,13 +3,11 @@
 A cached entry grants nothing: a coordinator checks the key and the bucket again in every call.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import dataclass
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from cloudless.agent.storage.chunks.writer import WriteTarget
 from cloudless.agent.storage.interfaces import Coordinators
@@ -22,8 +20,6 @@ from cloudless.core.token_bucket import TokenBucket
 from cloudless.errors import CloudlessError
 from cloudless.resources.bucket.public import not_public
 
-V = TypeVar("V")
-
 KEY_TTL_S: Final = 300.0
 BUCKET_TTL_S: Final = 10.0  # a write may use the previous replication factor for this long
 UNKNOWN_TTL_S: Final = 5.0
@@ -34,7 +30,7 @@ MISSES_PER_CLIENT: Final = (20, 2.0)
 MISSES_IN_ALL: Final = (200, 50.0)
 
 
-class Cache(Generic[V]):
+class Cache[V]:
     """Drops an entry after its lifetime. A full cache drops its oldest entry."""
 
     def __init__(self, ttl_s: float, clock: Callable[[], float]) -> None:

@@ -1,7 +1,5 @@
 """Turns a request into a call: by its signature, by the signed policy of its form, or as a public read."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

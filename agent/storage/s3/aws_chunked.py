@@ -5,8 +5,6 @@
 Data is returned before its signature is checked. Commit nothing until `finish` has returned.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from typing import Final

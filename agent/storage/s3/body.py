@@ -4,8 +4,6 @@ The header x-amz-content-sha256 selects one of five forms: a hash, unsigned, sig
 chunks with a trailer. Content-Encoding is no guide, because some clients omit it.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

@@ -1,12 +1,10 @@
 """Defines the context that an operation gets for one authorized request."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.agent.storage.chunks.reader import ChunkReader
 from cloudless.agent.storage.chunks.writer import BlobWriter
@@ -24,7 +22,6 @@ from cloudless.core.storage.bucket_access import UNSIGNED_KEYS
 if TYPE_CHECKING:
     from google.protobuf.message import Message
 
-T = TypeVar("T")
 
 INLINE_XML_BYTES: Final = 4096  # parsed on the event loop, in about a millisecond
 
@@ -82,7 +79,7 @@ class Call:
             await self.held.enter_async_context(slots.hold(self.share))
             self.has_slot = True
 
-    async def parse_body(self, parse: Callable[[bytes], T]) -> T:
+    async def parse_body[T](self, parse: Callable[[bytes], T]) -> T:
         """Reads an XML body, once the key is known to be valid for the bucket. `parse` may run in another thread."""
         await self.bucket()
         if not self.body.small:

@@ -1,7 +1,5 @@
 """Computes S3's checksums, including that of an object that was uploaded in parts."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Limits the number of client connections and the size of request heads."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

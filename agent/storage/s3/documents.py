@@ -1,7 +1,5 @@
 """Reads and writes S3's XML documents."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Collection, Iterable, Mapping

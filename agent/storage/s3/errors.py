@@ -1,7 +1,5 @@
 """Defines S3's error codes, and translates the errors of the fabric into them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Receives the body of one HTTP request, and sends its response."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Mapping
@@ -55,7 +53,7 @@ class Exchange:
                 size += len(piece)
         except TimeoutError:
             raise S3Error("RequestTimeout", f"less than 64 KiB arrived within {connections.IDLE_S:g} s") from None
-        except (OSError, HttpProcessingError, web.RequestPayloadError):
+        except OSError, HttpProcessingError, web.RequestPayloadError:
             raise S3Error("IncompleteBody", "the body is truncated, or its chunked encoding is invalid") from None
         metrics.BYTES.add(size, "received")
         return b"".join(pieces)

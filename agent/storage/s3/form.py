@@ -1,7 +1,5 @@
 """Reads the multipart/form-data body of a browser's upload: first its fields, then its file as a stream."""
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Awaitable, Callable

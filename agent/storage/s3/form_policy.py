@@ -1,7 +1,5 @@
 """Checks the fields of a form against its signed policy. Pure."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re
@@ -53,7 +51,7 @@ def _document(encoded: str) -> tuple[float, list[object]]:
         match json.loads(base64.b64decode("".join(encoded.split()), validate=True)):
             case {"expiration": str(at), "conditions": list(conditions), **rest} if _TIME.fullmatch(at) and not rest:
                 return datetime.fromisoformat(at).timestamp(), conditions
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         pass
     raise _invalid("it must be JSON in base64, with conditions and an expiration such as 2030-01-31T12:00:00Z")
 

@@ -1,7 +1,5 @@
 """Serves S3 requests: parses, authenticates, routes and runs each, and turns failures into S3 errors."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -1,7 +1,5 @@
 """Defines the metrics of the S3 gateway. No label names a bucket or a key."""
 
-from __future__ import annotations
-
 from prometheus_client import Gauge, Histogram
 
 from cloudless.observe.counters import LoopCounter

@@ -1,7 +1,5 @@
 """Parses the bucket, key, query and headers of a request, in both addressing styles."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -122,7 +120,7 @@ def http_date_s(text: str) -> int | None:
     try:
         moment = parsedate_to_datetime(text)
         return int(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp())
-    except (ValueError, OverflowError, IndexError):
+    except ValueError, OverflowError, IndexError:
         return None
 
 

@@ -1,8 +1,6 @@
 """Selects the operation of a request. An unsupported subresource or x-amz-* header is refused, because ignoring it
 would report success for something that was not done. Other parameters are ignored, as in S3."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Final

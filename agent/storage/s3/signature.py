@@ -4,8 +4,6 @@ boto3 and the AWS CLI 1 still presign with version 2 in us-east-1. Any region is
 Source: "Authenticating Requests (AWS Signature Version 4)" in the Amazon S3 API reference.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import hashlib

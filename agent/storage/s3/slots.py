@@ -1,7 +1,5 @@
 """Limits the requests that hold megabytes of memory, and divides them among namespaces."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import Counter, deque

@@ -1,7 +1,5 @@
 """Describes the ingress route through which a request came."""
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable
 from typing import NamedTuple

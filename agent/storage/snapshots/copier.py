@@ -3,8 +3,6 @@
 The bucket is not frozen. Each version is read by the id of its data, so it is whole even if it is replaced meanwhile.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import random

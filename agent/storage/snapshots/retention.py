@@ -3,8 +3,6 @@
 It runs after the coordinators have recorded the newest snapshot. Every later one builds on that, so `prune` is safe.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from cloudless.backups.repository.about import About

@@ -1,7 +1,5 @@
 """Claims the snapshot of a bucket, runs its worker process, and reads the bucket for it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
@@ -165,7 +163,7 @@ async def _worker() -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamW
             process = subprocess.Popen(command, stdin=theirs.fileno(), stdout=subprocess.DEVNULL)  # noqa: ASYNC220
         try:
             yield incoming, outgoing
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             raise FailedPrecondition(
                 "the snapshot process ended early", reason="SnapshotInterrupted", remedy="see the agent's log"
             ) from None

@@ -4,8 +4,6 @@ Its standard input is a socket to the runner. It reads a `Job`, then sends `Requ
 in 4 bytes, then MessagePack. It ends within a second of the runner.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random
@@ -14,7 +12,7 @@ import threading
 import time
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Final, NoReturn, TypeVar
+from typing import Any, Final, NoReturn
 
 import msgspec
 
@@ -29,8 +27,6 @@ from cloudless.backups.repository.retries import RetryingObjects
 from cloudless.errors import CloudlessError, Unavailable
 from cloudless.s3 import probe
 from cloudless.s3.endpoint import S3Directory, S3Location
-
-T = TypeVar("T")
 
 _REPORT_INTERVAL_S: Final = 1.0
 
@@ -87,7 +83,7 @@ class _Runner:
             raise Unavailable(error, reason=SOURCE_FAILED)
         return msgspec.msgpack.decode(result, type=result_type)
 
-    def receive(self, message_type: type[T]) -> T:
+    def receive[T](self, message_type: type[T]) -> T:
         """Reads and decodes the next frame, and exits the process at the end of the input."""
         if not (size := int.from_bytes(self._input.read(4))):
             os._exit(1)

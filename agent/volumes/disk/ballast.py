@@ -5,8 +5,6 @@ image, so a write finds real disk or fails with ENOSPC, whatever else fills the 
 preserves that across a power cut. Every function blocks and raises OSError.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

@@ -5,8 +5,6 @@ without XFS, and volumes too small for the XFS log. ext4 grows while mounted onl
 which containers and some virtual machines withhold.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import functools

@@ -3,8 +3,6 @@
 No probe writes: a write would wait for a snapshot's freeze, fail on a full volume, and keep a disk from sleeping.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import mmap

@@ -1,7 +1,5 @@
 """Allocates and mounts the image file in a directory. Every function blocks and raises OSError."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

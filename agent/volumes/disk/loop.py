@@ -5,8 +5,6 @@ exclusive flock, and the kernel keeps that descriptor for as long as the device 
 the agent and holds in every mount namespace.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

@@ -8,8 +8,6 @@
 `directory` is always the volume's directory on the node's own disk.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import json
@@ -120,5 +118,5 @@ def _read(directory: Path) -> tuple[Path, Anchor]:
         if (home := Path(fields["path"])).parent.name != DISK_DIRECTORY:
             raise ValueError(home)
         return home, Anchor(**fields["anchor"])
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         raise OSError(errno.EINVAL, f"{path} is damaged") from None

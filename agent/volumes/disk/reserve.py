@@ -3,8 +3,6 @@
 The same files can take a few more blocks in a copy, and each change of a name needs some free for a moment.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -22,8 +22,6 @@ no part of the file is used. A backup is enough to impersonate the fabric: it ha
 private key.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import errno
 import hashlib
@@ -341,7 +339,7 @@ def decode_header(data: bytes) -> BackupInfo:
     fields: Any = json.loads(data)
     if not isinstance(fields, dict):
         raise ValueError("it is not a JSON object")
-    wanted = {field.name: int if field.type == "int" else str for field in dataclasses.fields(BackupInfo)}
+    wanted = {field.name: int if field.type is int else str for field in dataclasses.fields(BackupInfo)}
     if set(fields) != set(wanted) or any(type(fields[name]) is not wanted[name] for name in wanted):
         raise ValueError("it has missing or unknown fields")
     info = BackupInfo(**fields)

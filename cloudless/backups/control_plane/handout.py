@@ -10,8 +10,6 @@ that a recovery key has signed. The client has no CA yet, so it accepts any node
 Each item follows its length, in 8 bytes.
 """
 
-from __future__ import annotations
-
 import datetime
 import os
 import socket
@@ -70,7 +68,7 @@ def serve(
         _send(link, made.SerializeToString())
         try:
             wanted = RecoveryWanted.FromString(_read_message(link))
-        except (DecodeError, EOFError):
+        except DecodeError, EOFError:
             return
         for name in wanted.names:
             if name not in names:

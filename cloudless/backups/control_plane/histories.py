@@ -4,8 +4,6 @@ A recovered log continues at an index that grows with the wall clock, far faster
 therefore has the highest indexes, even if it knew nothing of an earlier one.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 REVISION_GAP: Final = (

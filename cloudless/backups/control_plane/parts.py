@@ -8,8 +8,6 @@ has the number of the last segment that was written before it. A copy is a base 
 a gap. `sealing` authenticates each file together with its name: until a file is unsealed, its name is only a claim.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass

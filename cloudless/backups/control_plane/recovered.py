@@ -6,8 +6,6 @@ DATA_DIR/
   restore.backup     the copy's base; written last, so it marks the request as complete (`file_format`)
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import os

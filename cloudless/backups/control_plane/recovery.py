@@ -4,8 +4,6 @@ The request is a file in the data directory of a stopped coordinator, which carr
 (`coordinator.backup.quorum_recovery`).
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final
@@ -22,7 +20,7 @@ def ask(data_dir: Path) -> None:
     log, FailedPrecondition (DataDirectoryInUse) if the coordinator is running, OSError."""
     try:
         found = list((data_dir / "log" / "wal").iterdir())
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         found = []
     if not found:
         raise NotFound(

@@ -3,8 +3,6 @@
 Its text is `CLRK1-` and eight groups of five characters in Crockford's base32: 22 random bytes and a 3-byte checksum.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import os

@@ -7,8 +7,6 @@ The key is scrypt of the password and the salt. A nonce is the block's number an
 construction), so a reordered or truncated object is refused.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import re

@@ -4,8 +4,6 @@ A source may lie, withhold files or have a stale copy, as a removed node does. S
 asked, and names only decide the order of the attempts: a copy counts as far as its files unseal.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

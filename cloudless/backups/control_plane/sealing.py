@@ -8,10 +8,8 @@ recipient's public key and the file's name. Reading therefore needs the recovery
 and a file is valid only under its own name.
 """
 
-from __future__ import annotations
-
-import sys
 from collections.abc import Iterable, Iterator
+from compression import zstd
 from typing import Final
 
 from cryptography.exceptions import InvalidTag
@@ -23,11 +21,6 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cloudless.backups.control_plane.recovery_key import KEY_BYTES, RecoveryKey, SealingKey
 from cloudless.backups.control_plane.remote import BLOCK_BYTES, TAG_BYTES, blocks
 from cloudless.errors import Corrupt
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 _MAGIC: Final = b"CLRC\x01"
 _HEADER_BYTES: Final = len(_MAGIC) + KEY_BYTES
@@ -60,7 +53,7 @@ def unseal(pieces: Iterable[bytes], key: RecoveryKey, name: str) -> Iterator[byt
             yield frame.decompress(cipher.decrypt(nonce, block, None), BLOCK_BYTES)
             while not frame.needs_input and not frame.eof:
                 yield frame.decompress(b"", BLOCK_BYTES)
-    except (InvalidTag, ValueError, EOFError, zstd.ZstdError):
+    except InvalidTag, ValueError, EOFError, zstd.ZstdError:
         raise _damaged(name, "is damaged, or was not written for this recovery key") from None
 
 

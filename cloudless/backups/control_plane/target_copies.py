@@ -5,8 +5,6 @@
 FABRIC tells apart the fabrics that share a prefix, and INDEX is the backup's last log entry. Everything here blocks.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Lists the copies of the control plane, volumes and buckets, and finds which outlive the loss of some machines."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, NamedTuple

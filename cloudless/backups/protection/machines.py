@@ -1,7 +1,5 @@
 """Groups nodes and coordinators by the machine that they share."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from cloudless.problems.model import Facts

@@ -1,7 +1,5 @@
 """Builds the report behind `cloudlessctl backup status` and the console's Backups page."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Final

@@ -1,7 +1,5 @@
 """Defines what makes a snapshot usable without the coordinators: its description, and the key from a password."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import Annotated, Final
 

@@ -1,7 +1,5 @@
 """Stores the copies of one app in a repository. Each is a root without files, whose note `app` is an AppBackup."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Container
 from typing import Final
@@ -37,7 +35,7 @@ def read(root: Root) -> AppBackup:
     """Decodes the app in a copy's root. Raises Corrupt."""
     try:
         backup: AppBackup = AppBackup.FromString(root.notes[NOTE])
-    except (KeyError, DecodeError):
+    except KeyError, DecodeError:
         raise damaged("it has no valid app") from None
     return backup
 

@@ -1,7 +1,5 @@
 """Finds the snapshots in an external bucket with only its password, and picks one by name."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import re

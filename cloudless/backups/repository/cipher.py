@@ -7,9 +7,7 @@ messages, and the nonce can be constant. Equal data gives equal chunks only in o
 of all its bytes, which holders verify without any key.
 """
 
-from __future__ import annotations
-
-import sys
+from compression import zstd
 from typing import Final
 
 from blake3 import blake3
@@ -17,11 +15,6 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
 from cloudless.errors import Corrupt
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 CHUNK_BYTES: Final = 1 << 20  # plaintext bytes per chunk
 NAME_BYTES: Final = 32
@@ -59,7 +52,7 @@ class ChunkCipher:
             data = payload[1:]
             if payload[:1] == _ZSTD:
                 data = zstd.ZstdDecompressor().decompress(data, min(size, CHUNK_BYTES) + 1)
-        except (InvalidTag, zstd.ZstdError):
+        except InvalidTag, zstd.ZstdError:
             raise Corrupt("a chunk cannot be decrypted with its bucket's key", reason="ChunkUnreadable") from None
         if len(data) != size:
             raise Corrupt(f"a chunk does not have the recorded size of {size} bytes", reason="ChunkUnreadable")

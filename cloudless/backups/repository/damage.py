@@ -4,8 +4,6 @@ The file gets the name NAME.damaged, and zeros in place of each unreadable chunk
 and no application takes it for the original.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Container, Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 One repository has the images of one name, so that they share their layers. Everything here blocks.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import stat

@@ -10,8 +10,6 @@ link targets and attributes are bytes, written as Latin-1.
 Another node wrote the list, so `decode` checks everything that a restore relies on.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import stat
@@ -120,7 +118,7 @@ def decode(lines: Iterable[bytes], locations: dict[str, Location]) -> list[Entry
                 raise ValueError
             if not entries and (entry.name != ROOT or not stat.S_ISDIR(entry.mode)):
                 raise ValueError
-        except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
+        except ValueError, LookupError, TypeError, AttributeError, RecursionError:
             raise damaged(f"entry {len(entries)} of its file list is invalid") from None
         names.add(entry.name)
         entries.append(entry)

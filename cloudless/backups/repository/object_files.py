@@ -1,7 +1,5 @@
 """Maps the current objects of a bucket's snapshot to files."""
 
-from __future__ import annotations
-
 import hashlib
 import stat
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 One line of JSON for each version, by key, and newest first within a key. docs/snapshot-format.md has the fields.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Annotated, Any, Final, NamedTuple
@@ -54,7 +52,7 @@ def read(repository: Repository, root: Root) -> list[Listed]:
             whole = version.unreadable or sum(piece.size for piece in pieces) == version.size
             if not partial and (not whole or (found and version.key < found[-1].version.key)):
                 raise ValueError
-        except (msgspec.MsgspecError, ValueError, TypeError, RecursionError):
+        except msgspec.MsgspecError, ValueError, TypeError, RecursionError:
             raise damaged(f"entry {len(found)} of its object list is invalid") from None
         found.append(Listed(version, pieces))
     return found

@@ -1,7 +1,5 @@
 """Finds one path in the file list of a snapshot: to list it, or to copy it. Links are not followed."""
 
-from __future__ import annotations
-
 import dataclasses
 import posixpath
 import stat

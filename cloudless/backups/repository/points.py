@@ -2,8 +2,6 @@
 
 A copy names its snapshots. One that does not, such as that of an earlier release, is paired with them by time."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Defines a worker's progress report on its task."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

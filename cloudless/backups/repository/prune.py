@@ -5,8 +5,6 @@ higher id, and reuses only packs of its parent, which was either named or began 
 named snapshot uses stays unused forever, and a prune is safe however late it runs.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor

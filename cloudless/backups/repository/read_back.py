@@ -4,8 +4,6 @@ A root names its packs and their sizes, so one listing shows what is missing or 
 only when the listing of its objects changes, and a pack only if it was written after that root.
 """
 
-from __future__ import annotations
-
 import contextlib
 from array import array
 from collections.abc import Callable, Collection, Mapping

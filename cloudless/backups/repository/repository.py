@@ -9,8 +9,6 @@ snapshot uses, the agent's own files in the volume, and a description (`About`).
 each chunk is named by a keyed BLAKE3 of its plaintext. So the digest verifies the whole snapshot.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import io

@@ -1,19 +1,15 @@
 """Retries the requests of a repository while its endpoint is unavailable."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 from cloudless.aio.backoff import Backoff
 from cloudless.backups.repository.progress import Progress
 from cloudless.backups.repository.repository import Objects
 from cloudless.errors import PermissionDenied, Unavailable
-
-T = TypeVar("T")
 
 PATIENCE_S: Final = 90.0  # how long one request is retried
 _DENIED_S: Final = 6.0  # a gateway caches a key's refusal for 5 s, which can happen between two tasks
@@ -57,7 +53,7 @@ class RetryingObjects:
         with self._lock:
             self.progress.transferred_bytes += len(data)
 
-    def _retried(self, request: Callable[[], T]) -> T:
+    def _retried[T](self, request: Callable[[], T]) -> T:
         """Returns the request's result, retrying outages and denials with backoff for a limited time."""
         started_s, backoff = time.monotonic(), Backoff(first_s=0.25, max_s=5.0)
         while True:

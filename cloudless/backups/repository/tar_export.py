@@ -1,7 +1,5 @@
 """Streams the files of a volume's snapshot as a tar archive."""
 
-from __future__ import annotations
-
 import dataclasses
 import itertools
 import stat

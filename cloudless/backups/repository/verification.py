@@ -1,7 +1,5 @@
 """Downloads and authenticates everything that snapshots need."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import NamedTuple

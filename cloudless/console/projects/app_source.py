@@ -1,8 +1,6 @@
 """Assembles the source of a project as the console edits it: that of an app's revision, if any, with the user's
 changes."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Mapping
 from contextlib import suppress

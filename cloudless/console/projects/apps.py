@@ -1,7 +1,5 @@
 """Serves the source of an app's revision, the difference of two, and the setup of following a git repository."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Computes differences of files and resources, as the pages show them: `{name, change, lines}`, with a unified diff."""
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Iterator, Mapping
 from itertools import islice, takewhile

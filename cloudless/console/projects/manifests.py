@@ -1,13 +1,11 @@
 """Plans and applies files: a Compose project, manifests, Kubernetes manifests or BPMN."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from aiohttp import web
 
@@ -38,15 +36,13 @@ from cloudless.manifest.encode import to_yaml
 from cloudless.transcoding.statuses import words_of
 from cloudless.yamlfile.problem import FileProblem
 
-T = TypeVar("T")
-
 BODY_BYTES_MAX: Final = 6 * 2**20  # 4 MiB of files in base64
 _SHOWN_MAX: Final = 100
 _COMPARED_MAX: Final = 50  # resources
 
 
 class _Page(sequence.FrontEnd):
-    def awaiting_images(self, write: Callable[[], T]) -> T:
+    def awaiting_images[T](self, write: Callable[[], T]) -> T:
         """Calls `write` once, without waiting for images. The page shows the progress and repeats its request, because
         a proxy would end a long one."""
         return write()

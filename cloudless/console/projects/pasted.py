@@ -1,7 +1,5 @@
 """Parses the files that a user pasted, dropped or edited, and reports what the console cannot apply."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Holds the files of a project that the console parses. They are in memory, and none is the server's."""
 
-from __future__ import annotations
-
 import base64
 import errno
 import os

@@ -3,8 +3,6 @@
 All are warnings: a fabric with one coordinator and default settings works, and `doctor` exits with status 0 for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final

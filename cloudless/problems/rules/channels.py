@@ -1,7 +1,5 @@
 """Finds problems of notification channels."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from cloudless.problems.model import Facts, Problem, Severity

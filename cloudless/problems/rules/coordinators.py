@@ -3,8 +3,6 @@
 A version that does not report a value causes no problem.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 

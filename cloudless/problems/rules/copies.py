@@ -1,7 +1,5 @@
 """Finds devices that have the identity of a node, and get no session: clones and restored disks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 

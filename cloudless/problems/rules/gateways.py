@@ -1,7 +1,5 @@
 """Finds problems of the gateways for private devices."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from cloudless.problems.model import Facts, Problem, Severity

@@ -1,7 +1,5 @@
 """Finds problems of apps that follow a repository."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Finds problems of workflows: runs that wait at an open incident, or for users who were not notified."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """Finds problems of ingresses and their certificates."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 

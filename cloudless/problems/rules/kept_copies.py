@@ -1,7 +1,5 @@
 """Reports the old copy of a volume that has failed over, which has the writes that the failover lost."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from cloudless.api.v1 import volume_pb2 as pb

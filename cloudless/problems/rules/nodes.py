@@ -1,7 +1,5 @@
 """Finds problems of nodes, from their status reports and from what the coordinators observed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final

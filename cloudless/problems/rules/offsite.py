@@ -1,7 +1,5 @@
 """Finds problems of off-site copies: apps that are not copied, changed passwords, kept versions, partial restores."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final

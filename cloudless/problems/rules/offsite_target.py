@@ -1,7 +1,5 @@
 """Finds problems of the off-site target itself: failed copies of the control plane and of images, and a suspension."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Finds problems of pipelines: scheduled runs that fail or do not start, stale datasets, and checks that warned."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 

@@ -1,8 +1,6 @@
 """Finds problems of the copies of volumes and buckets. `snapshots` reports the snapshots of volumes that fail or
 wait."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final

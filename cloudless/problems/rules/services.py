@@ -1,7 +1,5 @@
 """Finds problems of services: node ports that are not open, and workloads or target ports that do not exist."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from cloudless.core.containers.image_port import IMAGE_PORT

@@ -1,7 +1,5 @@
 """Finds problems of volume snapshots. Each names the volume, so that it keeps its id from one attempt to the next."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """Names the data that has no copy on another node: volumes, host paths, directories of containers, and buckets."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds problems with the updates of apps."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """Finds version skew. Two builds of one release differ too: a checkout may be months behind under one number."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final

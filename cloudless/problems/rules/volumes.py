@@ -1,7 +1,5 @@
 """Finds problems of persistent volumes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Finds problems of what workflows are made from: a stale import of DAG files, and images with too few copies."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from cloudless.core.rules.image import BUILT_REGISTRY

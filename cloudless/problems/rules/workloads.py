@@ -1,7 +1,5 @@
 """Finds problems of workloads."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

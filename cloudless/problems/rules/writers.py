@@ -1,7 +1,5 @@
 """Reports the volumes that several replicas of one program write, by the planner's property."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Packs each package into a cached segment, and joins the segments into the parts of a bundle."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import platform

@@ -3,8 +3,6 @@
 Run it as `python -m cloudless.release.builder.lock`, with the extra `release`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib.metadata
 import io

@@ -1,7 +1,5 @@
 """Builds and tracks the unsigned files of one state of the sources."""
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 from collections.abc import Callable, Sequence

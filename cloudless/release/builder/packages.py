@@ -1,7 +1,5 @@
 """Downloads and unpacks the packages that `constraints/bundle.json` pins. None of their code runs."""
 
-from __future__ import annotations
-
 import functools
 import gzip
 import hashlib
@@ -17,6 +15,7 @@ import time
 import urllib.request
 import zipfile
 from collections.abc import Iterator
+from compression import zstd
 from pathlib import Path, PurePosixPath
 from typing import Final, NamedTuple
 
@@ -26,11 +25,6 @@ from cloudless.errors import FailedPrecondition
 from cloudless.host.tls_clients import client_context
 from cloudless.release import checkout
 from cloudless.release.builder.stripping import without_debug_information
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 try:
     import deflate as libdeflate

@@ -1,7 +1,5 @@
 """Lays out Cloudless itself in a bundle: the package, its launchers, the installer and the units."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import tomllib

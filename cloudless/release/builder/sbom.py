@@ -3,8 +3,6 @@
 `tools` runs it as a script, with the version as its argument and the pins of each architecture as its input.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import uuid

@@ -4,8 +4,6 @@ No tool or library fits. A laptop has no `strip`, and a server has none for the 
 write, and LIEF is a large compiled dependency that rebuilds the whole file.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Final
 

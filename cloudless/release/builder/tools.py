@@ -1,7 +1,5 @@
 """Runs a build's tools: pip, uv and rattler, and for servers also Zig as the C compiler, setuptools and CycloneDX."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re
@@ -74,7 +72,7 @@ class Tools:
             return {
                 wheel["hashes"]["sha256"]: wheel["url"] for package in lock["packages"] for wheel in package["wheels"]
             }
-        except (FailedPrecondition, KeyError):
+        except FailedPrecondition, KeyError:
             return {}
 
     @cached_property

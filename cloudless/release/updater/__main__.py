@@ -1,8 +1,6 @@
 """Runs `cloudless-updater.service`. Exit codes: 0 nothing is left to do, whatever the result of an upgrade; 1 failure,
 after which systemd starts it again; 2 usage error."""
 
-from __future__ import annotations
-
 import argparse
 import fcntl
 import os

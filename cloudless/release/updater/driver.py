@@ -1,7 +1,5 @@
 """Executes the phases of `state`, and saves the record before each."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import errno

@@ -1,22 +1,18 @@
 """Reads a daemon's staging directory as root. The daemon can change it at any time, so no link below its state
 directory is followed, only regular files are read, and each read has a limit."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os
 import stat
 from collections.abc import Iterator
 from pathlib import Path
-from typing import BinaryIO, Final, TypeVar
+from typing import BinaryIO, Final
 
 import msgspec
 
 from cloudless.host.files import opened
 from cloudless.host.trees import remove_tree
-
-T = TypeVar("T")
 
 _MESSAGE_BYTES_MAX: Final = 4096
 _DIRECTORY: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
@@ -35,11 +31,11 @@ class Inbox:
         with self._open(name) as file:
             return file.read(bytes_max)
 
-    def message(self, name: str, kind: type[T]) -> T | None:
+    def message[T](self, name: str, kind: type[T]) -> T | None:
         """Returns the file decoded from JSON, or None if it is missing or invalid."""
         try:
             return msgspec.json.decode(self.read(name, bytes_max=_MESSAGE_BYTES_MAX), type=kind)
-        except (OSError, ValueError, RecursionError, msgspec.DecodeError):
+        except OSError, ValueError, RecursionError, msgspec.DecodeError:
             return None
 
     def copy(self, name: str, destination: Path, *, bytes_max: int) -> None:

@@ -5,8 +5,6 @@ keep RELEASE              the updater runs from the release and returns to it; a
 tidy [PROGRAMS]           removes the releases that are not in use; PROGRAMS is the directory of a user's installation
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,8 +1,6 @@
 """Switches links and units between release directories, and removes old ones. Each change is atomic, durable on return
 and idempotent. Every function can raise OSError."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Collection
 from pathlib import Path

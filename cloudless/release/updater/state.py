@@ -8,11 +8,9 @@ Each phase names one idempotent effect. The phase is durable before its effect s
 power cut by repeating the effect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -60,7 +58,7 @@ class Completed:
     """The effect of the phase succeeded."""
 
 
-Event: TypeAlias = Resumed | Prepared | Failed | Completed
+type Event = Resumed | Prepared | Failed | Completed
 
 
 def advance(record: Record, event: Event) -> Record:

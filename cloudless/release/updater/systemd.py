@@ -3,8 +3,6 @@
 Every method can raise OSError.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import time
@@ -92,7 +90,7 @@ class Systemd:
         shown = run_command(*command, "-o", "json", timeout_s=_TIMEOUT_S, accepted=(0, 1))
         try:
             return json.loads(shown)["terms"]["allowUpgrades"] is True
-        except (ValueError, LookupError, TypeError):  # unreadable terms allow nothing
+        except ValueError, LookupError, TypeError:  # unreadable terms allow nothing
             return False
 
     def check_updater(self, release: Path) -> None:

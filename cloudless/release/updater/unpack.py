@@ -1,7 +1,5 @@
 """Turns a staged release into a release directory. Only the updater's private copy is verified and unpacked."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tarfile

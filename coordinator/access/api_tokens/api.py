@@ -1,7 +1,5 @@
 """Implements ApiTokenService."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

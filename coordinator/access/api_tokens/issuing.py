@@ -3,8 +3,6 @@
 A session of a coordinator's console presents `clt_ID_SECRET.N`, which works until the token's logout N + 1.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re

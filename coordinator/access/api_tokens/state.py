@@ -1,7 +1,5 @@
 """Stores API tokens, as hashes. A revoked token is deleted, and each creation deletes those that no longer work."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 from cloudless.coordinator.access.core import accounts, lineage, rbac

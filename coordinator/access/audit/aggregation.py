@@ -4,8 +4,6 @@ The first call of a kind is recorded at once. Identical ones are counted, and re
 they continue. No call is lost: one that exceeds a budget is counted in a summary record.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

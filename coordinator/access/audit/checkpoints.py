@@ -1,7 +1,5 @@
 """Signs checkpoints of the audit log, and prunes it."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import ssl

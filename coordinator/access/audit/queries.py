@@ -1,7 +1,5 @@
 """Reads the audit log from this coordinator's table file."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Collection
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """Queues the records of calls that write no log entry of their own, and proposes them in batches."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets

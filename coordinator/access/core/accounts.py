@@ -1,7 +1,5 @@
 """Stores what the fabric knows of a user beside the roles: the hash of a password, or that the user was removed."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final
 

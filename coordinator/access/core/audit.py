@@ -1,7 +1,5 @@
 """Declares the on-disk tables and the commands of the audit log."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Any, Final
 

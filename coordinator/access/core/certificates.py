@@ -1,7 +1,5 @@
 """Records the keys of members' certificates. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.access.core import lineage

@@ -1,7 +1,5 @@
 """Records which credentials a credential was made with, so that a revocation also ends what the revoked one made."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Evaluates role bindings (RBAC), per namespace or fabric-wide. Each role includes the lower ones."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 

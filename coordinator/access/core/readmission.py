@@ -1,7 +1,5 @@
 """Decides whether a member that proves its key gets a new certificate after the old one has expired."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.authority import MemberCertificate, is_member

@@ -1,7 +1,5 @@
 """Serves HostGrantService."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import hostgrant_pb2

@@ -1,7 +1,5 @@
 """Stores host grants, and stops the replicas that lose access. `access.core.policy.grants` evaluates them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.access.policies.state import TABLE as POLICIES

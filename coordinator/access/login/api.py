@@ -1,7 +1,5 @@
 """Serves LoginService."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

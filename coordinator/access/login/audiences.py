@@ -4,8 +4,6 @@
 that it had when the login was added (`Ingress.own_names`), so neither a new user nor a new provider gets in unasked.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from typing import Final

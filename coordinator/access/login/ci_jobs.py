@@ -1,7 +1,5 @@
 """Identifies a CI job by an ID token of its CI system, and maps the token's claims to roles."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -101,7 +99,7 @@ def _claimed_issuer(token: str) -> str:
     try:
         if len(token) <= TOKEN_LENGTH_MAX:
             return str(jwt.decode(token, options={"verify_signature": False}).get("iss"))
-    except (jwt.PyJWTError, ValueError, RecursionError):
+    except jwt.PyJWTError, ValueError, RecursionError:
         pass
     raise Unauthenticated(
         f"the job's token is not a JWT of at most {TOKEN_LENGTH_MAX} characters",

@@ -1,7 +1,5 @@
 """Validates ID tokens (OpenID Connect Core 1.0, section 3.1.3.7)."""
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
@@ -73,7 +71,7 @@ def _verified(token: Any, keys: Sequence[Mapping[str, object]]) -> dict[str, obj
     """Verifies only the token's signature and returns its claims. Raises Unauthenticated."""
     try:
         header = jwt.get_unverified_header(token)
-    except (jwt.PyJWTError, ValueError, RecursionError):
+    except jwt.PyJWTError, ValueError, RecursionError:
         raise _invalid("it is missing, or is not a signed JWT") from None
     algorithm = header.get("alg")
     if algorithm not in ALGORITHMS:
@@ -88,7 +86,7 @@ def _verified(token: Any, keys: Sequence[Mapping[str, object]]) -> dict[str, obj
             key = jwt.PyJWK(dict(jwk), algorithm)
             if jwk["kty"] != "RSA" or key.key.key_size >= _RSA_BITS_MIN:
                 return dict(jwt.decode(token, key, algorithms=[algorithm], options=unchecked))
-        except (jwt.PyJWTError, ValueError, TypeError, KeyError, AttributeError, RecursionError):
+        except jwt.PyJWTError, ValueError, TypeError, KeyError, AttributeError, RecursionError:
             continue  # another type of key, a malformed one, or not the signer
     raise _invalid("no key that the provider publishes has signed it", reason=UNKNOWN_KEY)
 

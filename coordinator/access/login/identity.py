@@ -1,7 +1,5 @@
 """Maps the claims of a valid ID token to an actor and role bindings."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Rate-limits login calls, each of which may cause a request to the identity provider."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
@@ -40,7 +38,7 @@ class LoginLimit:
         self._running += 1
         try:
             yield
-        except (Unauthenticated, PermissionDenied):
+        except Unauthenticated, PermissionDenied:
             self._buckets.charge(source, FAILURE_COST - 1, self._clock.monotonic_ms())
             raise
         finally:

@@ -1,7 +1,5 @@
 """Hashes and checks passwords with Argon2id, and limits guessing."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import unicodedata

@@ -1,7 +1,5 @@
 """Sends requests to the OpenID provider: discovery, signing keys, device authorization, tokens and UserInfo."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json
@@ -155,7 +153,7 @@ class Provider:
             raise _unreachable(f"{url} answered with status {got.status}")
         try:
             answer = json.loads(body)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             answer = None
         if not isinstance(answer, dict):
             raise misconfigured(f"{url} answered with status {got.status} and no JSON object")
@@ -169,7 +167,7 @@ class Provider:
         try:
             with self._config.client_secret_file.open("rb") as file:
                 secret = file.read(_SECRET_BYTES_MAX + 1).decode().strip()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             secret = ""
         if not 0 < len(secret) <= _SECRET_BYTES_MAX:
             raise InvalidArgument(

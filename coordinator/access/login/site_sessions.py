@@ -5,8 +5,6 @@ site's origin, so it is valid at no other site. The hashed text has a dot, at wh
 bearer token has that hash.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from typing import Final

@@ -1,8 +1,6 @@
 """Seals the state of a login in progress. The caller keeps it, so any coordinator can continue the login and
 unauthenticated clients use no memory."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Mapping
@@ -26,7 +24,7 @@ class Tickets:
         """Decrypts a ticket of this flow and returns its values. Raises Unauthenticated: LoginUnknown, LoginExpired."""
         try:
             sealed_flow, expires_at_ms, values = json.loads(self._fernet.decrypt(ticket))
-        except (InvalidToken, ValueError):
+        except InvalidToken, ValueError:
             sealed_flow = None
         if sealed_flow != flow:
             raise Unauthenticated("this fabric did not start this login", reason="LoginUnknown", remedy=LOG_IN_AGAIN)

@@ -1,7 +1,5 @@
 """Serves PolicyService, which writes and reads policies, and tests workloads against them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from functools import partial

@@ -1,7 +1,5 @@
 """Stores policies. They are evaluated by the proposer of a write (`access.core.policy`), never in an apply function."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType

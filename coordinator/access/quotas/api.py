@@ -1,7 +1,5 @@
 """Serves QuotaService."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import quota_pb2

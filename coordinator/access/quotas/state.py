@@ -1,7 +1,5 @@
 """Stores quotas. `access.core.quotas` enforces them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType

@@ -3,8 +3,6 @@
 A token is valid only while its record exists. Deleting a secret deletes the records, so no token outlives its secret.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """Serves the RPCs of SecretService that manage secrets. Their requests carry values; their responses never do."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Serves the RPC of SecretService that lists the audit records of one secret."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import audit_pb2 as pb

@@ -3,8 +3,6 @@
 A workload's audience is its name. Names are unique in a namespace, so no workload can claim the audience of another.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from cloudless.coordinator.core.state import State

@@ -1,7 +1,5 @@
 """Serves the RPCs of SessionService that deliver secret values to the nodes whose replicas use them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Opens the credentials of an external S3 bucket: a secret, or those that the coordinators keep sealed."""
 
-from __future__ import annotations
-
 import codecs
 import dataclasses
 from collections.abc import Mapping

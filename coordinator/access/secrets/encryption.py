@@ -5,8 +5,6 @@ join token signing key, or an external one (`cluster.keyring`).
 The replicated state holds the number of the current master key. Each ciphertext is bound to one version of one secret.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
 from typing import Final
@@ -77,7 +75,7 @@ class Envelope:
         context = _key_context(sealed.name, sealed.namespace, sealed.master_key)
         try:
             return AESGCM(self._master_key(sealed.master_key)).decrypt(nonce, ciphertext, context)
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             raise Corrupt(
                 f"the key of {sealed.name} cannot be decrypted: it was altered, or this coordinator has the keys of "
                 "another fabric",
@@ -110,7 +108,7 @@ def _decrypt(key: bytes, sealed: bytes, secret: Secret, part: str) -> bytes:
     """Decrypts one part of the secret, and raises Corrupt if it fails authentication."""
     try:
         return AESGCM(key).decrypt(sealed[:_NONCE_BYTES], sealed[_NONCE_BYTES:], _context(secret, part))
-    except (InvalidTag, ValueError):  # ValueError: a nonce that is too short
+    except InvalidTag, ValueError:  # ValueError: a nonce that is too short
         raise _unreadable(secret) from None
 
 

@@ -4,8 +4,6 @@ Each secret has an allowance for all its versions. Bytes beyond it come from a p
 large secrets cannot keep small ones from being written, and only a large write has to add up the others.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.state import State

@@ -1,7 +1,5 @@
 """Serves the RPCs of SecretService that show, rotate and migrate the master key. `key_controller` does the work."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -1,8 +1,6 @@
 """Runs each coordinator's part in rotations and migrations. It is level-triggered, so any coordinator can continue
 them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final

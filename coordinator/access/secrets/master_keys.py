@@ -9,10 +9,8 @@
 Each version names its master key, so all of them are readable after any entry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 from cloudless.coordinator.access.secrets import sealed_keys
 from cloudless.coordinator.access.secrets import table as secrets
@@ -34,8 +32,6 @@ from cloudless.errors import Conflict, FailedPrecondition
 NONCE_BYTES: Final = 12
 TABLE: Final[Table[MasterKeys]] = Table(kind="masterkey", record=MasterKeys, field="master_keys", since=9)
 _NONE: Final = MasterKeys()
-
-V = TypeVar("V", SecretRecord, SecretVersion)
 
 
 @quick_frozen
@@ -179,7 +175,7 @@ def reseal_secrets(t: Transition, command: ResealSecrets) -> ApplyResult:
     if not keys.rotating or number != master_key_of(t.state):
         raise sealed_before("the master key")
 
-    def resealed(version: V, new: ResealedVersion) -> V:
+    def resealed[V: (SecretRecord, SecretVersion)](version: V, new: ResealedVersion) -> V:
         """Returns the version with the ciphertexts of `new`, or unchanged if `new` does not apply to it."""
         old = version.sealed
         if old.master_key == number or old.data_key[:NONCE_BYTES] != new.nonce or not new.data_key:

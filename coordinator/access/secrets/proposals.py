@@ -2,8 +2,6 @@
 contain plaintext.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 import structlog

@@ -1,7 +1,5 @@
 """Builds the entries that move stored versions and sealed keys to the current master key."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Defines the pure command that rotates the master key in one entry, before log schema 15 (see `master_keys`)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.access.secrets.table import TABLE, master_key_of, sealed_before

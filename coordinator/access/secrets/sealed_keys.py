@@ -1,7 +1,5 @@
 """Stores the keys of other subsystems under the master key, so that its rotations include them. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -4,8 +4,6 @@ The proposer encrypts the data for the secret's next version under the current m
 the entry is applied, it is rejected with a conflict (`DecidedBefore`) and the proposer encrypts again.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.access.secrets import access_tokens, consumers, history, master_keys, rotation, sealed_keys

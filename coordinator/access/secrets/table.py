@@ -1,7 +1,5 @@
 """Defines the table of secrets. Its epoch is the number of the master key."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.persistent import Map

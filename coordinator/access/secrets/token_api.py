@@ -1,7 +1,5 @@
 """Serves the RPCs of SecretService that issue and revoke access tokens, and return values to their bearers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

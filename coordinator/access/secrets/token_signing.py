@@ -3,8 +3,6 @@
 Their key, algorithm, `typ` header and `aud` prefix all differ from those of join tokens (RFC 8725, 3.12).
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from collections.abc import Callable
@@ -97,7 +95,7 @@ class AccessTokenSigner:
         try:
             key = jwt.Key.from_secret(self.key(), _ALGORITHM)
             payload = jwt.decode(text, key, algorithms=[_ALGORITHM], issuer=self._issuer, options=_CHECKS)
-        except (jwt.PyJWTError, ValueError, RecursionError):
+        except jwt.PyJWTError, ValueError, RecursionError:
             raise _altered() from None
         # Base64 has several spellings of one signature.
         if not hmac.compare_digest(self._encode(payload, self.key()).encode(), text.encode()):

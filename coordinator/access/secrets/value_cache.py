@@ -1,7 +1,5 @@
 """Keeps decrypted values for a few seconds, so that frequent reads need no decryption."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Serves ServiceAccountService."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import serviceaccount_pb2

@@ -1,7 +1,5 @@
 """Stores service accounts."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.access.api_tokens import state as api_tokens

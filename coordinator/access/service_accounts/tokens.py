@@ -4,8 +4,6 @@ Nothing is stored, so renewals cost no log entries. A token names only its repli
 the role of its account, are read from the state at each use.
 """
 
-from __future__ import annotations
-
 import hmac
 from typing import Final
 

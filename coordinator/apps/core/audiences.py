@@ -1,7 +1,5 @@
 """Decides what a namespace remembers of its restricted hosts after a change, so that it outlives routes and apps."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from itertools import islice
 from typing import Any, Final

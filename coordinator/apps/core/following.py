@@ -1,7 +1,5 @@
 """Decides who owns the source of an app that follows a repository."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.apps.core.history import TABLE, emit
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition

@@ -3,8 +3,6 @@
 From schema 19 on, `audiences` remembers hosts, and takes these records over.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.changes import protection

@@ -1,7 +1,5 @@
 """Defines the table of apps, and manages their revisions."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.preconditions import DECIDED_BEFORE

@@ -1,7 +1,5 @@
 """Chooses the digests of an app's image tags. See `workloads.core.image_digests` for those of one workload."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from cloudless.coordinator.apps.core.history import TABLE, judged_history

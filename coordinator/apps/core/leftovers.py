@@ -1,7 +1,5 @@
 """Decides what happens to the resources of an app that are no longer in its source."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Final
 

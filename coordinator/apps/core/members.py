@@ -1,10 +1,8 @@
 """Finds the resources that belong to an app."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import cached_property
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from cloudless.changes.links import Link
 from cloudless.changes.owners import belongs as belongs
@@ -18,8 +16,8 @@ from cloudless.core.syntax.labels import APP, COMPOSE_ONE_OFF, COMPOSE_PROJECT, 
 from cloudless.resources.app.model import MEMBER_KINDS
 from cloudless.resources.volume.model import PersistentVolume
 
-Name: TypeAlias = tuple[str, str]  # a kind, as in a manifest, and a name
-Members: TypeAlias = Mapping[Name, Any]  # the stored records
+Name = tuple[str, str]  # a kind, as in a manifest, and a name
+type Members = Mapping[Name, Any]  # the stored records
 
 _KINDS: Final = {kind.lower(): kind for kind in MEMBER_KINDS}
 

@@ -1,7 +1,5 @@
 """Derives an app's status from all its workloads."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from cloudless.coordinator.apps.core.members import Members, Namespace, owned, without_one_offs

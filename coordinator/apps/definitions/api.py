@@ -1,7 +1,5 @@
 """Implements AppService."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
 from functools import cache, partial

@@ -1,7 +1,5 @@
 """Stages a new revision of an app: its resources, the removal of those that left its source, and its history."""
 
-from __future__ import annotations
-
 import dataclasses
 from contextlib import suppress
 from dataclasses import dataclass, field

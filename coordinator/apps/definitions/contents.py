@@ -1,7 +1,5 @@
 """Keeps the source and the resources of each revision in a secret, because they hold variables and secrets."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import zlib

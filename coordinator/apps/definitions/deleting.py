@@ -1,7 +1,5 @@
 """Stages the deletion of an app's resources, and of the app itself."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

@@ -1,9 +1,6 @@
 """Keeps each domain of an app on its program, when a revision renames the service or stops declaring its port."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
-from typing import TypeAlias
 
 from cloudless.api.v1 import app_pb2 as pb
 from cloudless.api.v1.convert import fill, from_proto
@@ -20,7 +17,7 @@ from cloudless.core.service import ServicePort, ServiceSpec
 from cloudless.core.syntax.labels import COMPOSE_SERVICE, DOMAIN
 from cloudless.resources.ingress.matching import port_index
 
-Content: TypeAlias = Mapping[Name, pb.AppResource]  # the resources of a revision
+type Content = Mapping[Name, pb.AppResource]  # the resources of a revision
 
 
 async def follow(stage: Stage, own: Members, earlier: Content, wanted: Content) -> list[Finding]:

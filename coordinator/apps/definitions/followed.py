@@ -1,7 +1,5 @@
 """Checks a deployment by hand of an app that follows a repository."""
 
-from __future__ import annotations
-
 import re
 
 from cloudless.api.v1 import app_pb2 as pb

@@ -1,7 +1,5 @@
 """Resolves the tags of an app that is being applied, and pulls its images ahead of an apply."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Collection, Iterable, Mapping, Sequence
 from typing import Final
@@ -112,7 +110,7 @@ async def _are_admitted(backend: Backend, puts: Iterable[PutWorkload]) -> bool:
 
 async def pull_app_images(
     backend: Backend, request: pb.PullAppImagesRequest
-) -> AsyncGenerator[pb.PullAppImagesResponse, None]:
+) -> AsyncGenerator[pb.PullAppImagesResponse]:
     """Pulls the newest image of each tag, and records those that all nodes got for the app's next apply."""
     metadata = Metadata(request.name, namespace_or_default(request.namespace))
     specs = await _specs(backend, metadata, request)

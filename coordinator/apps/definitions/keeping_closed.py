@@ -1,7 +1,5 @@
 """Changes the content of a rollback so that it opens nothing that is closed now."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

@@ -1,8 +1,6 @@
 """Keeps a rollback from restoring registry credentials. A registry accepts its present password, whichever revision
 pulls from it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 

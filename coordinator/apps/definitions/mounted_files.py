@@ -1,7 +1,5 @@
 """Does for the mounted files of a commit or a rollback what a client does for its own deployment."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections.abc import Iterable, Iterator, Mapping

@@ -4,8 +4,6 @@ A workload's preparation keeps its replicas, but not the ports, routes and other
 caller can therefore wait for the images, by repeating its request.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Stages the writes and deletions of an app's resources, through the handlers of their kinds."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 

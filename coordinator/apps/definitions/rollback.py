@@ -1,7 +1,5 @@
 """Stages an app's return to an earlier revision, with or without the data of that time."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable
 from enum import Enum, auto

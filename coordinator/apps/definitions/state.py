@@ -1,7 +1,5 @@
 """Stores apps. Their resources are written by the commands of their own kinds, in the same `Batch`."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Derives an app's status with its routes: an app that runs but whose site does not answer is degraded."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from cloudless.coordinator.apps.core.members import Namespace, owned

@@ -1,7 +1,5 @@
 """Explains whether a host works, from the statuses of its ingresses and its DNS records. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple

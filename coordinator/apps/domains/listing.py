@@ -1,7 +1,5 @@
 """Lists the routes, ports and buckets through which clients reach the fabric. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any

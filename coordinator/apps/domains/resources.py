@@ -3,8 +3,6 @@
 They belong to the app and are in none of its revisions, so deployments and rollbacks leave them alone.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterator, Mapping

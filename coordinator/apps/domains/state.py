@@ -1,7 +1,5 @@
 """Stores what each namespace remembers of its restricted hosts."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.apps.core import history

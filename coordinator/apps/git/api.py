@@ -1,7 +1,5 @@
 """Implements AppGitService."""
 
-from __future__ import annotations
-
 import hmac
 import re
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Plans and applies a commit as the app's owner. Its resources and its outcome are one log entry."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import TYPE_CHECKING, Final
 

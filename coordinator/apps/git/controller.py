@@ -1,7 +1,5 @@
 """Runs, on the leader, a follower in each namespace whose apps follow a repository, and their build jobs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 
@@ -52,7 +50,7 @@ class GitController(LeaderLoop):
             for app in own:
                 try:
                     await self._keep(app, refusal)
-                except (Conflict, NotFound):  # the next step decides again
+                except Conflict, NotFound:  # the next step decides again
                     continue
 
     async def _remove_unused(self, apps: set[tuple[str, str]]) -> None:

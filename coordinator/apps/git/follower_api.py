@@ -1,7 +1,5 @@
 """Implements GitFollowerService. Its callers run on a node, so nothing that they send is trusted."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import re

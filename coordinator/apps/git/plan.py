@@ -1,7 +1,5 @@
 """Decides which follower and build jobs a namespace needs, and what their trouble means for its apps."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Returns an app from a commit that has failed, with the rights of the app's owner."""
 
-from __future__ import annotations
-
 import uuid
 from contextlib import suppress
 

@@ -1,8 +1,6 @@
 """Determines the rights with which an app's commits are applied: those that its owner had at the start, and still
 has."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.access.core import accounts, rbac
 from cloudless.coordinator.apps.core.following import secret_version
 from cloudless.coordinator.core.state import State

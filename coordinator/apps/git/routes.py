@@ -1,7 +1,5 @@
 """Serves the webhook of an app, as GitHub, Gitea, Forgejo and GitLab call it: POST /git/NAMESPACE/APP."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import app_git_pb2 as pb

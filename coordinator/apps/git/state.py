@@ -1,7 +1,5 @@
 """Stores how far an app has followed its repository. The texts of the events are replicated state."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.apps.core.following import request_poll

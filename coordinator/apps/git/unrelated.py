@@ -1,7 +1,5 @@
 """Recognises a commit that leaves the app's own files alone. It must not undo what a user has done by hand since."""
 
-from __future__ import annotations
-
 import hashlib
 
 from cloudless.api.v1 import app_pb2 as pb

@@ -1,7 +1,5 @@
 """Finds the values that a commit would empty. The `.env` of a project is rarely in its repository."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from cloudless.coordinator.apps.core.members import workloads_of

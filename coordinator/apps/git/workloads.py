@@ -4,8 +4,6 @@ Their credential applies commits with the rights of other users. So a replica is
 spec is exactly the one given here, apart from its placement.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Implements OffsiteService."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import secrets

@@ -1,7 +1,5 @@
 """Assembles the off-site copy of an app: its current revision, and what else it needs to run as it does now."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from collections.abc import Iterable, Iterator

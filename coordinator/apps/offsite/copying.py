@@ -1,7 +1,5 @@
 """Defines the leader's loop that keeps one kind of data at the off-site target, and its use for the control plane."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from abc import abstractmethod

@@ -1,7 +1,5 @@
 """Computes which data the off-site target has, awaits, and does not cover. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from datetime import UTC, datetime
 from itertools import islice

@@ -1,7 +1,5 @@
 """Copies the built and imported images that workloads use from a node to the off-site target."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib
@@ -120,7 +118,7 @@ class _Download:
             ]
             if len(parts) + len(self.writer.blobs) > _BLOBS_MAX or depth > 3 or not all(map(is_digest, parts)):
                 raise ValueError
-        except (ValueError, LookupError, TypeError, RecursionError):
+        except ValueError, LookupError, TypeError, RecursionError:
             raise Corrupt(f"{digest} is not a valid image manifest") from None
         known = len(self.writer.blobs)
         for part in parts:
@@ -144,7 +142,7 @@ class _Download:
                 offset += len(block)
         return pieces
 
-    async def _read(self, digest: str) -> AsyncGenerator[bytes, None]:
+    async def _read(self, digest: str) -> AsyncGenerator[bytes]:
         """Yields a blob from the node in blocks of PACK_BYTES, and then the rest. Raises Corrupt if its digest
         differs."""
         opening = session_pb2.OpenChannel(serve_blob={"repository": self.repository, "digest": digest})

@@ -1,7 +1,5 @@
 """Compares the records of off-site snapshots with the contents of their bucket: every 10 minutes, and on request."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import itertools

@@ -1,8 +1,6 @@
 """Records the restore points of each app, and writes its copy to the off-site target: after the app or its snapshots
 have changed, after the copy was lost there, and once a day."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Stores the off-site target, and the state of each app's copy. The proposer encrypts the credentials."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Computes the status of a restore point, and chooses the one that a restore uses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """Decides which snapshots the next restore point of an app has, and which points expire."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field

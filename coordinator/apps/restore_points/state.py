@@ -1,7 +1,5 @@
 """Stores the restore points that the leader has planned."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType

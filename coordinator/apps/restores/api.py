@@ -1,7 +1,5 @@
 """Implements RestorePointService."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Final

@@ -1,7 +1,5 @@
 """Plans the next step of a running update, and the steps up to the verdict on the new images."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

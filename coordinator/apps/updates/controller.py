@@ -1,7 +1,5 @@
 """Connects the planner of updates to the generic reconcile loop, and gets it the answers of the nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import deque

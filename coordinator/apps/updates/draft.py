@@ -1,7 +1,5 @@
 """Collects the commands of one step of an update, which are applied together or not at all."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 

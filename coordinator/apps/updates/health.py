@@ -1,7 +1,5 @@
 """Judges the workloads of an update: whether they have stopped, and whether they are healthy."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Asks the nodes for an app's new images, and checks that the app may be restarted with them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Plans the next log entry for the updates of one app: a step, the schedule, or the retention of snapshots."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple

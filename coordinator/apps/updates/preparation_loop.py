@@ -1,12 +1,10 @@
 """Connects `preparing` to the generic reconcile loop, and has the nodes pull, or compare uploaded files."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 
 from cloudless.coordinator.apps.updates.plan import ACTOR
 from cloudless.coordinator.apps.updates.preparing import Preparing
@@ -18,7 +16,7 @@ from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadli
 from cloudless.coordinator.workloads.core.start_obstacles import Fetched
 from cloudless.core.model import WorkloadRecord
 
-Fetch: TypeAlias = Callable[[State, WorkloadRecord, Callable[[str], None]], Awaitable[Fetched]]
+type Fetch = Callable[[State, WorkloadRecord, Callable[[str], None]], Awaitable[Fetched]]
 
 _POLL_MS: Final = 2_000  # for the changes that mark no workload, such as a new secret or free memory
 _REPORT_S: Final = 5.0  # each report of progress is a log entry

@@ -8,8 +8,6 @@ The workloads of one revision of an app take each step together. Nothing is stop
 refused: it begins the preparation again.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.apps.core.members import workloads_of

@@ -4,8 +4,6 @@ The files of a small Compose bind mount reach their volume when a container star
 replaces one that the application has changed. `cloudlessctl` copies them earlier, after a snapshot of its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final

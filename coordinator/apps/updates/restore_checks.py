@@ -1,7 +1,5 @@
 """Tries what a restore needs while the app still runs, so that the app does not stop for one that cannot proceed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ The app stays stopped until every volume is restored. No volume is restored unti
 snapshots. A step that fails is retried: the old images must not start on a mixture of old and new data.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.aio.backoff import exponential_delay

@@ -4,8 +4,6 @@ They are taken while the previous version runs. One that cannot be taken becomes
 must not keep a user from deploying a fix. Nobody would read that warning of a commit, so `preparing` holds it instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final

@@ -1,7 +1,5 @@
 """Judges the routes of a revision: those that answered before it must still answer."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from cloudless.changes.backends import routes_answer, services_around

@@ -1,7 +1,5 @@
 """Decides which images are new, and whether an update or an undo may begin."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from itertools import pairwise
 from typing import NamedTuple

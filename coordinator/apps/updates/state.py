@@ -1,7 +1,5 @@
 """Stores the steps of updates. Stops, snapshots and restores are commands of their own kinds, in the same `Batch`."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Verifies an applied revision as an update is verified, without keeping anyone from applying the next one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

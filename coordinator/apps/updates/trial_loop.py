@@ -1,12 +1,10 @@
 """Connects `trial` to the generic reconcile loop, and has an app return from a failed commit."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Final, TypeAlias
+from typing import Final
 
 from cloudless.coordinator.apps.core.history import TABLE
 from cloudless.coordinator.apps.updates.draft import TEXT_MAX, Draft
@@ -23,7 +21,7 @@ from cloudless.core.replacing import replace
 from cloudless.errors import CloudlessError
 from cloudless.resources.app.model import FAILED, App
 
-ReturnFrom: TypeAlias = Callable[[JudgeAppRevision], Awaitable[None]]
+type ReturnFrom = Callable[[JudgeAppRevision], Awaitable[None]]
 
 _POLL_MS: Final = 1_000  # so that replicas' reports, which are frequent, need not mark apps
 _FAILED_POLL_MS: Final = 10_000

@@ -1,7 +1,5 @@
 """Decides when the images that an update has started, new or old, count as healthy or as failed."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Finds the volumes that an update protects, and the snapshots of updates that have expired."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

@@ -18,8 +18,6 @@ Each node has one `Arrivals`, on the coordinator that holds its session; it is n
 that are updated in place, because thousands of heartbeats arrive per second.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 from typing import Final

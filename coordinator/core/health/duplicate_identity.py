@@ -10,8 +10,6 @@ newcomer replaces it.
 The boot id does not help here: containers on one machine share it, and so does a clone of a running machine.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum
 from typing import Final

@@ -5,8 +5,6 @@ one that keeps all nodes within the budget. An overloaded coordinator halves its
 fabric heartbeats do not cause the load, so its detection time stays the same.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final

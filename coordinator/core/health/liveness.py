@@ -4,8 +4,6 @@ Leases are local to the leader and use its monotonic clock. A new leader has no 
 grace period to reconnect. This module also decides which of a node's reports contain a change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto

@@ -4,8 +4,6 @@ The record is updated like a node's reliability, and in the same entries (`Repor
 moving average over the weeks that weights the newest most. An hour without observations is `UNSEEN`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.health.reliability import rounded

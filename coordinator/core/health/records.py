@@ -3,8 +3,6 @@
 They are written only if every coordinator supports schema 3. An older one would drop them, and its state would diverge.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Iterable
 from typing import Final

@@ -9,8 +9,6 @@ proposal time as the seed. Many small steps are then correct on average. Uptime 
 never raises it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.health.liveness import LEFT

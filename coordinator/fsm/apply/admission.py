@@ -1,7 +1,5 @@
 """Checks that the admission decision in a workload command is still current."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.preconditions import DECIDED_BEFORE

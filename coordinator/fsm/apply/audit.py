@@ -4,8 +4,6 @@ The state holds the number of records and the newest checkpoint. Neither comes f
 cannot renumber the records or get its contents signed.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from msgspec.structs import astuple

@@ -1,7 +1,5 @@
 """Applies the steps of a CA rotation, and records which root each member's certificate has."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.access.core.certificates import record

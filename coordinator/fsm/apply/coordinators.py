@@ -1,7 +1,5 @@
 """Applies coordinator commands (enrollment, announcement, removal), and records events from outside the log."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final

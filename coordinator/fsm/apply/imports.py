@@ -1,7 +1,5 @@
 """Records what was last imported under each image name, so that a node that missed an import can fetch it."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable, Mapping
 from typing import Final

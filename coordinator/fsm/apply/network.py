@@ -1,7 +1,5 @@
 """Applies a node's network report: allocates its overlay subnet and stores its endpoints."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core import schemas

@@ -1,7 +1,5 @@
 """Applies node commands: enrollment, certificate renewal, settings, state transitions and removal."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Final
 

@@ -4,8 +4,6 @@ The plan was made on a snapshot. Every reservation is checked again against the 
 can never reserve the same resources.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.access.core.quotas.limits import KIND as QUOTA

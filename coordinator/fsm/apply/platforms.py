@@ -1,7 +1,5 @@
 """Records the platforms that a workload's images lack."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType

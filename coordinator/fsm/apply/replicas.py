@@ -1,7 +1,5 @@
 """Applies the replica status reports of nodes."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.apps.core import images as app_images

@@ -4,8 +4,6 @@ The reconciler decides (`reconcile.rollout`) and its plan carries the decision. 
 its events and performs rollbacks.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core import schemas, versions

@@ -5,8 +5,6 @@ the proposer's state and clock were: a due time is decided once, a run number is
 changes. A plan that violates them is stale and is rejected as a whole; the next plan uses the current state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

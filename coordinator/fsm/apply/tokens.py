@@ -1,7 +1,5 @@
 """Applies join token commands. A join token admits nodes or a coordinator."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Applies commands for users and their role bindings."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.access.core import rbac as roles

@@ -1,7 +1,5 @@
 """Applies the volume reports of nodes, and updates the volumes of a removed node."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.access.core.quotas.limits import storage_excess

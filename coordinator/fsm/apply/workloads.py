@@ -5,8 +5,6 @@ A workload's generation identifies the template that its replicas run. It increa
 priority, rollout, disruption, labels, annotations) take effect without replacing replicas.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Decides which ACME CA applies: the one in the coordinator's settings, or else the one that the fabric stores."""
 
-from __future__ import annotations
-
 import dataclasses
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Implements the RPCs of ExposureService that show and change the fabric's ACME CA."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable
@@ -130,6 +128,6 @@ def _certificates(text: str) -> str:
         raise InvalidArgument("the CA certificates are larger than 64 KiB", reason="BadAcme", remedy=remedy)
     try:
         found = x509.load_pem_x509_certificates(text.encode())
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         raise InvalidArgument("the CA file has no PEM certificate", reason="BadAcme", remedy=remedy) from None
     return "".join(certificate.public_bytes(Encoding.PEM).decode() for certificate in found)

@@ -1,7 +1,5 @@
 """Stores the choice of an ACME CA, with the agreement to its terms. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType

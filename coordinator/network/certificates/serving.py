@@ -1,7 +1,5 @@
 """Reads key pairs, challenges and certificate status for ingress nodes and users."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 import structlog

@@ -1,7 +1,5 @@
 """Stores the record of each host's certificate, in one entry with the secrets that hold its keys. Pure."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Lists each node's location and the owners of its addresses, for namespace isolation and locality-aware routing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from cloudless.coordinator.core.outcome import Change

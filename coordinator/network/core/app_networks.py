@@ -1,7 +1,5 @@
 """Explains why an app's external network joins it with no other app."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Final
 

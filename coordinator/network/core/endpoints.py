@@ -4,10 +4,8 @@ The result depends only on the state. Workloads are looked up by one of the sele
 services and a thousand workloads do not take a million comparisons.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State, Touched, WorkloadKey, touched_since
@@ -37,7 +35,7 @@ from cloudless.core.syntax.labels import COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.core.translated.compose_names import dns_label
 from cloudless.resources.service.networks import app_of
 
-_Labels: TypeAlias = frozenset[tuple[str, str]]
+type _Labels = frozenset[tuple[str, str]]
 _ANY_ORDINAL: Final = (ORDINAL_LABELS[0], "*")  # in the index, stands for the labels that differ by replica
 
 

@@ -3,8 +3,6 @@
 Access is granted per repository, as in a registry.
 """
 
-from __future__ import annotations
-
 import heapq
 import zlib
 from collections.abc import Collection, Iterable, Mapping

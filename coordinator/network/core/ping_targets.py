@@ -1,7 +1,5 @@
 """Resolves a service or replica to the address and port that a connectivity test connects to."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from cloudless.coordinator.core.state import State

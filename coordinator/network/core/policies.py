@@ -4,8 +4,6 @@ Nodes get the policies as written, and each replica's labels with the entry of i
 with policies plus replicas, not with their product, and a node knows its own replicas before they have an address.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final

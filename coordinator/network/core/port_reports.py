@@ -1,7 +1,5 @@
 """Stores which node ports each node has open, and derives from that where a service is published. Pure."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator, Mapping
 from itertools import islice

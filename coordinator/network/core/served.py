@@ -1,7 +1,5 @@
 """Computes ingresses as they are served: with the settings of their namespace's proxy configs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

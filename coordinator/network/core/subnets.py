@@ -1,7 +1,5 @@
 """Assigns overlay subnets to nodes, and checks the subnets that nodes request."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 from functools import partial

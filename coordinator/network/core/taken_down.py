@@ -1,7 +1,5 @@
 """Finds the app that explains a missing service: one whose user has taken that service down."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from cloudless.coordinator.core.state import State

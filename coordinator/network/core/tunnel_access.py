@@ -4,8 +4,6 @@ For a replica on the host network, only its declared ports are allowed. Otherwis
 on the device, including those on loopback. A node may also reach the relayed endpoints of a service that it publishes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from cloudless.coordinator.core.state import State

@@ -1,7 +1,5 @@
 """Implements AccessDeviceService."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from ipaddress import IPv4Network, collapse_addresses
 from typing import Final

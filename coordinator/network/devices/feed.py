@@ -1,7 +1,5 @@
 """Sends the table to the gateways that have a session here, and records their reports."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Derives the status of gateways, and decides which of their reports are worth a log entry. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import access_pb2 as pb

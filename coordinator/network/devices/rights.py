@@ -1,7 +1,5 @@
 """Decides who may add and manage devices. A device is a credential, so it gets no more than its creator has. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

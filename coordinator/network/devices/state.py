@@ -4,8 +4,6 @@ A device's rights are computed from its owner's present roles, so it ends in the
 addition deletes such records.
 """
 
-from __future__ import annotations
-
 import hashlib
 from ipaddress import IPv4Network
 from typing import Annotated, Final

@@ -1,7 +1,5 @@
 """Builds the table that gateways serve. Pure. It includes expired devices: gateways apply the expiry themselves."""
 
-from __future__ import annotations
-
 import functools
 
 from cloudless.api.v1 import access_pb2 as pb

@@ -1,12 +1,10 @@
 """Implements IngressService."""
 
-from __future__ import annotations
-
 import contextvars
 from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import repeat
-from typing import Final, TypeVar
+from typing import Final
 
 from google.protobuf.message import Message
 
@@ -44,7 +42,6 @@ from cloudless.resources.ingress.hosts import hosts_of
 from cloudless.resources.ingress.model import Ingress, IngressProblem, IngressSpec
 from cloudless.resources.ingress.validation import validate_ingress
 
-T = TypeVar("T")
 _BATCH_MAX: Final = 1000
 _SHARING: Final = (
     "To share a host, the ingresses of both namespaces must list each other in shareHostsWith, or in a Compose file "
@@ -154,7 +151,7 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
 
         return render
 
-    async def compute(self, share: str, function: Callable[[], T]) -> T:
+    async def compute[T](self, share: str, function: Callable[[], T]) -> T:
         """Runs the function in the work pool, in the context of the current call."""
         call = current()
 

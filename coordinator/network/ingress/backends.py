@@ -1,7 +1,5 @@
 """Finds the problems of the services behind ingresses, from the state and from probes."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Sequence
 
 from cloudless.changes.backends import domain_remedy

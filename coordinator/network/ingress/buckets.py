@@ -1,7 +1,5 @@
 """Explains why a rule's bucket does not answer."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from cloudless.coordinator.core.state import State

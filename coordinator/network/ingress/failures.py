@@ -1,7 +1,5 @@
 """Turns the probes of ingress nodes into problems, with their likely causes. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Final
 

@@ -4,8 +4,6 @@ Each coordinator builds the table from its own state, and only while such a node
 table is built in the work pool.
 """
 
-from __future__ import annotations
-
 import asyncio
 import operator
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Builds the URLs at which browsers reach sites and the console."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.ingress.state import IngressNode
 from cloudless.coordinator.rpc import console_address as served

@@ -1,7 +1,5 @@
 """Adds to an ingress node's report the ports on which its failing replicas do listen, as their nodes see them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final
@@ -62,7 +60,7 @@ class Listeners:
                             found = ReplicaListeners(
                                 *(tuple(ports[:_PORTS_MAX]) for ports in (told.ports, told.loopback_ports))
                             )
-            except (CloudlessError, TimeoutError):  # the failure is reported without them
+            except CloudlessError, TimeoutError:  # the failure is reported without them
                 pass
         self._known[failure.backend] = failure, found
 

@@ -1,7 +1,5 @@
 """Explains why the users whom an ingress names cannot log in. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from cloudless.config.oidc import OidcConfig

@@ -4,8 +4,6 @@ calls it.
 Two namespaces share a host if each of their ingresses for it lists the other namespace.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Evaluates policies for an ingress."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.access.core.policy.evaluation import Decision
 from cloudless.coordinator.access.core.policy.placement import policies_of
 from cloudless.coordinator.core.state import State

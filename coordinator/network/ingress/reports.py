@@ -1,7 +1,5 @@
 """Turns an ingress node's report into a command. A node is not trusted, so every part is checked and bounded."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

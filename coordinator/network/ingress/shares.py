@@ -1,7 +1,5 @@
 """Keeps a namespace from taking all of the fabric's ingresses, rules or certificates. Pure; the proposer calls it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping
 from typing import Final

@@ -1,8 +1,6 @@
 """Implements SiteService, which logs in an ingress's visitors for its nodes. The nodes hold no key and decide
 nothing."""
 
-from __future__ import annotations
-
 import secrets
 from typing import Final
 

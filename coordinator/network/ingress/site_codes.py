@@ -5,8 +5,6 @@ with a sealed request, and the console sends it back with a sealed code. The cod
 with the cookie of the browser that began the login.
 """
 
-from __future__ import annotations
-
 import secrets
 from typing import Final, NamedTuple
 from urllib.parse import urlencode

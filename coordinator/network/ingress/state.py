@@ -1,7 +1,5 @@
 """Stores ingresses, and the last report of each ingress node."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 from cloudless.coordinator.apps.core.former_routes import remember_route

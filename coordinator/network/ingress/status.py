@@ -1,7 +1,5 @@
 """Computes an ingress's addresses and problems from the state, when the ingress is read."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from functools import cache, partial
 from itertools import islice

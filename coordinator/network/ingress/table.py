@@ -1,7 +1,5 @@
 """Builds the table that ingress nodes serve."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final

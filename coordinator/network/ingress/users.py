@@ -1,7 +1,5 @@
 """Reads the users of an ingress with basic authentication. Any problem with the secret closes the routes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from cloudless.coordinator.access.secrets import consumers

@@ -1,7 +1,5 @@
 """Lists the hosts that need certificates, and the nodes that serve them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.state import State

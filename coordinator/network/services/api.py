@@ -1,7 +1,5 @@
 """Implements DiscoveryService, which writes, reads and watches services, with their current endpoints."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 from functools import partial

@@ -1,11 +1,9 @@
 """Decides which node ports a service gets. A node port belongs to one service for each address, or to workloads."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from ipaddress import ip_address, ip_network
-from typing import Final, TypeAlias
+from typing import Final
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.records import resources
@@ -15,7 +13,7 @@ from cloudless.errors import Conflict, FailedPrecondition, ResourceExhausted
 
 AUTOMATIC: Final = range(30_000, 32_768)  # as in Kubernetes; below the kernel's ephemeral ports
 
-_Port: TypeAlias = tuple[int, str]  # number and protocol
+type _Port = tuple[int, str]  # number and protocol
 
 
 class _Holders:

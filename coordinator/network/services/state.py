@@ -1,7 +1,5 @@
 """Stores services. Virtual IPs are allocated during apply, so that every member allocates the same one."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Network
 from typing import Final
 

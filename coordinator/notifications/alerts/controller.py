@@ -1,10 +1,8 @@
 """Runs the leader's loop that finds the problems, stores the alerts, and sends each channel what it is due."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 
@@ -28,7 +26,7 @@ _PERIOD_S_MAX: Final = 15.0
 _IDLE_FACTOR: Final = 10  # a look reads every resource, and may take this fraction of the time
 _RETRY_DELAYS_MAX: Final = 5
 
-Look: TypeAlias = Callable[[], Awaitable[Observation]]
+type Look = Callable[[], Awaitable[Observation]]
 
 log = structlog.get_logger(__name__)
 

@@ -1,7 +1,5 @@
 """Reads the facts for the leader's loop as `ListProblems` does for a viewer of every namespace."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import Any, Final

@@ -1,10 +1,8 @@
 """Reports that this coordinator has no leader. Nothing can be stored then, so each coordinator does it from memory."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 
@@ -20,7 +18,7 @@ from cloudless.coordinator.store.store import Store
 from cloudless.core.replacing import replace
 from cloudless.errors import CloudlessError
 
-Send: TypeAlias = Callable[[NotificationChannel, Message], Awaitable[None]]
+type Send = Callable[[NotificationChannel, Message], Awaitable[None]]
 
 _NO_LEADER: Final = Alert(
     severity="critical",

@@ -1,7 +1,5 @@
 """Stores the alerts that the leader has decided, what each channel was sent, and the silences."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType

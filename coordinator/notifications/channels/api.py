@@ -1,7 +1,5 @@
 """Implements NotificationChannelService. Its requests carry URLs; its responses never do."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import notification_pb2 as pb

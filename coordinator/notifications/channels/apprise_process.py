@@ -4,8 +4,6 @@ Apprise blocks, and takes tens of megabytes. In a process of its own it can be k
 nothing. The request has `url`, and for a message `title`, `body` and `type`. The answer has `address` or `cause`.
 """
 
-from __future__ import annotations
-
 import importlib
 import json
 import logging

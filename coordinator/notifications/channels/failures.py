@@ -1,7 +1,5 @@
 """Explains why a message was not delivered. Texts of libraries and servers quote credentials, so none is used."""
 
-from __future__ import annotations
-
 import os
 import smtplib
 import socket

@@ -1,7 +1,5 @@
 """Requests the URL of each heartbeat channel at its interval. The monitor behind it alarms when the requests stop."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

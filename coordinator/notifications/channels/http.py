@@ -1,7 +1,5 @@
 """Sends the requests to webhooks and heartbeat monitors. Signatures follow https://www.standardwebhooks.com."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib

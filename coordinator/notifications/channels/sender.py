@@ -1,7 +1,5 @@
 """Makes one attempt to deliver a message to a channel. Callers retry, from replicated state."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

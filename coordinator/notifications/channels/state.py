@@ -1,7 +1,5 @@
 """Stores notification channels. The proposer encrypts each URL; this module never decrypts one."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.access.secrets import sealed_keys

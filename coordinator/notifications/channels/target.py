@@ -1,7 +1,5 @@
 """Validates, seals and opens the secret part of a channel. No error of this module quotes it."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -4,8 +4,6 @@ It leases each task as a worker would, so the run's retries and history apply. T
 because a namespace's operators control it and must not see an admin's URL.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from typing import Final

@@ -1,7 +1,5 @@
 """Defines alerts, deliveries and silences. The stored classes have the fields of alert.proto."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Defines notification channels and their messages. The stored classes have the fields of notification.proto."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Writes the one message that tells a channel all that it is due."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from typing import Final

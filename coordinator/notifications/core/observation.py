@@ -3,8 +3,6 @@
 An explanation only groups or delays a problem. One that outlasts the absence is sent when the node is back.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass

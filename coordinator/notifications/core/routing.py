@@ -3,8 +3,6 @@
 There is no queue of messages. A retry, on any leader, computes the difference again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final

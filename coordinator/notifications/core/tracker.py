@@ -3,8 +3,6 @@
 The tracker holds only timers. A new leader starts them again, which delays a message but neither loses nor repeats it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Final
 

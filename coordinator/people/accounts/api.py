@@ -1,7 +1,5 @@
 """Serves PeopleService."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

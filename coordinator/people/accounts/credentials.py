@@ -3,8 +3,6 @@
 `apply` uses the selection, so that a stolen credential cannot make another between the decision and the entry. A change
 to it therefore needs a new log schema."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final

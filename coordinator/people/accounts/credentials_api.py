@@ -1,7 +1,5 @@
 """Serves the calls of PeopleService that list and revoke single credentials."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import people_pb2 as pb

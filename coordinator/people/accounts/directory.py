@@ -1,8 +1,6 @@
 """Collects what belongs to each person. Pure. A person of the provider is known while something names or belongs to
 that person."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Records the certificates that users present, and their last use, so that each coordinator can list them."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Builds the link and the command with which an invited user logs in."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode
 
 from cloudless.coordinator.network.ingress.links import console_url

@@ -1,7 +1,5 @@
 """Serves the logins of the fabric's own users: by invitation once, and by password afterwards."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import secrets

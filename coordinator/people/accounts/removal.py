@@ -1,7 +1,5 @@
 """Resolves a user's name, builds the command that removes the user, and says what that ends and leaves. Pure."""
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Iterator
 

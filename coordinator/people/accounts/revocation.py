@@ -1,7 +1,5 @@
 """Applies the revocation of single credentials, and says what it leaves. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Applies invitations, passwords and removals. An invitation is stored as an API token that the API does not accept."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 from cloudless.coordinator.access.api_tokens import state as tokens

@@ -1,7 +1,5 @@
 """Serves the methods of PeopleService with which users manage their second factor, and administrators require it."""
 
-from __future__ import annotations
-
 import secrets
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Checks the code that a call presents, and prepares the entries that store a new key or new recovery codes."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import secrets

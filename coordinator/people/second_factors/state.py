@@ -3,8 +3,6 @@
 Each attempt with a code is a log entry, so a code works once and the limit on guesses holds across all coordinators.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.access.api_tokens import state as tokens

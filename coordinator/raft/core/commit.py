@@ -1,7 +1,5 @@
 """Advances the commit index and handles the consequences."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.raft.core.draft import Step
 from cloudless.coordinator.raft.core.effects import ChangeAnswered
 from cloudless.coordinator.raft.core.messages import TimeoutNow

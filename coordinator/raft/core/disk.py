@@ -1,7 +1,5 @@
 """Handles completed disk writes (§3.8, §10.2.1)."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.raft.core.commit import advance_follower, advance_leader
 from cloudless.coordinator.raft.core.draft import Step
 from cloudless.coordinator.raft.core.election import vote_durable

@@ -1,7 +1,5 @@
 """Defines a state that is mutable during one step and frozen at its end, so that each step builds it only once."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, fields
 

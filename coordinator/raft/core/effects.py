@@ -1,9 +1,6 @@
 """Defines the effects: the actions that the shell must perform, in order."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from cloudless.coordinator.raft.core.messages import Message, SnapshotChunk
 from cloudless.coordinator.wal.record import HardState, LogEntry
@@ -107,7 +104,7 @@ class StoreSnapshot:
     keep_log: bool = False
 
 
-Effect: TypeAlias = (
+type Effect = (
     Persist
     | Send
     | Commit

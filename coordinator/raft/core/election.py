@@ -1,7 +1,5 @@
 """Implements leader election (§3.4) with pre-vote (§9.6), leader stickiness and quorum checks (§4.2.3, §6.2)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.raft.core import leadership_transfer, reads, snapshots

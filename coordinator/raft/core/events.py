@@ -1,9 +1,6 @@
 """Defines the events: the inputs to a member. The time is passed separately (`step(..., now_ms=, jitter=)`)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from cloudless.coordinator.raft.core.messages import Message
 from cloudless.coordinator.raft.core.model import Member
@@ -145,7 +142,7 @@ class Measured:
     sync_ms: float
 
 
-Event: TypeAlias = (
+Event = (
     Tick
     | Received
     | Propose

@@ -1,7 +1,5 @@
 """Implements log replication on a follower (§3.5)."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.raft.core.commit import advance_follower
 from cloudless.coordinator.raft.core.draft import Step
 from cloudless.coordinator.raft.core.messages import AppendEntries, AppendResponse

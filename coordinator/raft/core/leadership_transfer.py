@@ -1,7 +1,5 @@
 """Transfers leadership to another member (§3.10)."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.raft.core.draft import Step
 from cloudless.coordinator.raft.core.effects import ChangeAnswered
 from cloudless.coordinator.raft.core.events import Transfer

@@ -5,8 +5,6 @@ reach both in order. The old voter neither sends nor commits anything until the 
 (`Step.abdicating`). From then on it cannot act without the new voter, which acts alone only once it has the entry.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -3,10 +3,7 @@
 Log indexes start at 1; 0 means "before the first entry". All messages are immutable and contain only plain values.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.core.quick import quick_frozen
@@ -115,7 +112,7 @@ class ReadResponse:
     index: int
 
 
-Message: TypeAlias = (
+Message = (
     RequestVote
     | VoteResponse
     | AppendEntries

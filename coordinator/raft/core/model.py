@@ -1,7 +1,5 @@
 """Defines the Raft data model: members, the shape of the log, each peer's progress, and one member's state."""
 
-from __future__ import annotations
-
 import enum
 import json
 from bisect import bisect_right

@@ -1,7 +1,5 @@
 """Implements linearizable reads without log entries: ReadIndex (§6.4)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from cloudless.coordinator.raft.core.draft import Step

@@ -1,7 +1,5 @@
 """Implements log replication on the leader (§3.5)."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.raft.core import commit, leadership_transfer, reads
 from cloudless.coordinator.raft.core.draft import Step
 from cloudless.coordinator.raft.core.events import Propose, Unreachable

@@ -1,7 +1,5 @@
 """Handles term changes and stepping down (§3.3)."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.raft.core.draft import Step
 from cloudless.coordinator.raft.core.effects import ChangeAnswered, ReadAnswered
 from cloudless.coordinator.raft.core.messages import ReadResponse

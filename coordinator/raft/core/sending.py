@@ -10,8 +10,6 @@ SOSP 2013). To the protocol, this is just a delayed message. If a member of the 
 the rest of that interval; the leader then sends to all peers, and the fastest form the majority.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.raft.core.draft import Step

@@ -1,7 +1,5 @@
 """Sends a snapshot to a peer that needs entries which were compacted (§5)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

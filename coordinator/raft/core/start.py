@@ -1,7 +1,5 @@
 """Builds a member's initial state at process start."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from cloudless.coordinator.raft.core.model import Configuration, LogShape, State, Timing

@@ -1,7 +1,5 @@
 """Implements the transition function, which dispatches each event to the module that handles it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

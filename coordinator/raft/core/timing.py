@@ -1,7 +1,5 @@
 """Adapts timeouts to measured latency (§9.3, §9.5), and computes when the next Tick is due."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.raft.core.draft import Step

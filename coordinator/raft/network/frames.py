@@ -3,8 +3,6 @@
 Writes from one event loop iteration are sent together. Nothing blocks: data is buffered until the peer accepts it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import struct

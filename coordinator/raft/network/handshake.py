@@ -1,7 +1,5 @@
 """Authenticates a peer by TLS, its certificate and the hello (raft.proto), before any Raft message is read."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

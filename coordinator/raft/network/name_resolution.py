@@ -1,7 +1,5 @@
 """Resolves host names for a caller that dials repeatedly."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

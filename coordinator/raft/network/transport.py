@@ -12,8 +12,6 @@ A peer that fails these checks is rejected and reported. A connection closes whe
 connection uses the renewed certificate.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import socket

@@ -5,8 +5,6 @@ AppendEntries are therefore cached with their encoding, and both types are encod
 Protobuf handles all other types, any message that the C codec declines, and everything if the codec was not built.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import pairwise, repeat
 from typing import Any, Final

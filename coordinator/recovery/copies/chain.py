@@ -3,8 +3,6 @@
 The outbox is a cache: each term starts a new chain, so nothing in it is synced or read after a restart.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import secrets

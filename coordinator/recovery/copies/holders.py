@@ -1,7 +1,5 @@
 """Keeps a mirror on each chosen node. Tells every node the holders, and deletes the copies of former holders."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass

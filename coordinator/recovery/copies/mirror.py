@@ -1,8 +1,6 @@
 """Keeps one place current with the outbox. Segments, bases and deletions are separate jobs, so that neither a large
 base nor a bucket that refuses deletions delays the log."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """Implements the places that keep recovery files: a node, over a channel of its session, and the `backup.s3` bucket."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import functools

@@ -1,7 +1,5 @@
 """Decides which nodes hold a recovery copy, and which files a place gets and deletes. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Runs the leader's loop that keeps the recovery copies current. Its failures never stop the coordinator."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

@@ -1,7 +1,5 @@
 """Implements RecoveryKeyService, which registers the sealing part of a recovery key."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import recovery_copy_pb2 as pb

@@ -1,7 +1,5 @@
 """Creates a new fabric's recovery key. It waits in a file for the user, because a daemon's output ends up in logs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from pathlib import Path
@@ -49,5 +47,5 @@ def _stored_id(data_dir: Path) -> str:
     """Returns the ID of the recovery key in the data directory's file, or "" if it is unusable."""
     try:
         return RecoveryKey.parse((data_dir / FILE).read_text(errors="replace")).id
-    except (OSError, InvalidArgument):
+    except OSError, InvalidArgument:
         return ""

@@ -1,7 +1,5 @@
 """Stores the sealing part of the fabric's recovery key."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.backups.control_plane.recovery_key import SealingKey

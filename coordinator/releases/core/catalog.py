@@ -1,7 +1,5 @@
 """Describes the releases that the fabric keeps. Each class has the fields of its message in release.proto."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable
 from typing import Final
 

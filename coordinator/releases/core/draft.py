@@ -1,7 +1,5 @@
 """Holds the next state of the upgrade while it is being decided, with the events that explain it."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from cloudless.coordinator.releases.core import catalog

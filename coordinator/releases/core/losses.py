@@ -1,7 +1,5 @@
 """Finds the releases whose files are gone. A backup or recovery copy lists the releases, without their files."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from cloudless.coordinator.core.state import State

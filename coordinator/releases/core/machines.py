@@ -3,8 +3,6 @@
 A machine with both roles appears twice. It has one installation, so its node is done when its coordinator is.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Until a node of an architecture has kept the release, only one node of that architecture gets it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from typing import Final

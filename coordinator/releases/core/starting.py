@@ -1,7 +1,5 @@
 """Starts, resumes and cancels the upgrade for a user."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -8,8 +8,6 @@ therefore never hide an installation. A turn ends in one of three ways:
 - The upgrade stops: the release failed, or the machine may be broken.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

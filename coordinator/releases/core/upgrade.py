@@ -1,7 +1,5 @@
 """Defines the replicated state of the fabric's upgrade. Each class has the fields of its message in upgrade.proto."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Verifies the metadata of a release, and describes it for the log."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

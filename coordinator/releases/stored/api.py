@@ -1,7 +1,5 @@
 """Serves ReleaseService."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Final

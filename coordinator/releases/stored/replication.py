@@ -1,7 +1,5 @@
 """Makes this coordinator's release files match the log: copies what is missing from a peer, and deletes the rest."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
@@ -99,12 +97,12 @@ class Replication:
         return None
 
 
-async def _pieces(answers: AsyncGenerator[pb.CopyReleaseResponse, None]) -> AsyncIterator[bytes]:
+async def _pieces(answers: AsyncGenerator[pb.CopyReleaseResponse]) -> AsyncIterator[bytes]:
     """Yields the data of a peer's answers, until they end or stall."""
     while True:
         try:
             async with asyncio.timeout(_SILENCE_S):
                 answer = await anext(answers)
-        except (TimeoutError, StopAsyncIteration):
+        except TimeoutError, StopAsyncIteration:
             return
         yield answer.data

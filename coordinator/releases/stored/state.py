@@ -1,7 +1,5 @@
 """Defines the command that lists a release whose files one coordinator has stored."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType

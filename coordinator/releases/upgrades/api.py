@@ -1,7 +1,5 @@
 """Serves UpgradeService."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

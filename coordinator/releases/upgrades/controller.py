@@ -1,11 +1,9 @@
 """Runs the leader's loop: plans the upgrade's next step, stores it, and delivers the release to nodes in turn."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import structlog
 
@@ -27,7 +25,7 @@ _TRANSFERS_MAX: Final = 3  # of leadership, after which the leader takes its tur
 
 # Takes a release, a node's id and a request id. Returns the node's refusal, or None when the node has the bundle and,
 # if there is an id, has requested the installation. Raises CloudlessError if the outcome is unknown.
-Deliver: TypeAlias = Callable[[Release, str, str], Awaitable[CloudlessError | None]]
+type Deliver = Callable[[Release, str, str], Awaitable[CloudlessError | None]]
 
 log = structlog.get_logger(__name__)
 

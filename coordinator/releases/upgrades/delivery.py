@@ -1,7 +1,5 @@
 """Serves a release to a node over a channel of its session."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from typing import Final

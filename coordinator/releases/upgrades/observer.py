@@ -1,7 +1,5 @@
 """Gathers the facts on which an upgrade is decided."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final

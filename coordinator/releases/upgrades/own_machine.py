@@ -1,7 +1,5 @@
 """Runs a coordinator's part in its own machine's upgrade: it reports, takes its turn, and confirms a new release."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path

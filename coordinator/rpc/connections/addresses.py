@@ -1,7 +1,5 @@
 """Parses listen addresses, and derives the addresses to advertise to clients."""
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 from typing import Final

@@ -1,14 +1,12 @@
 """Bounds what a connection without a client certificate can cost, until one of its calls has a valid token."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
-from typing import Final, TypeAlias, cast
+from typing import Final, cast
 
 from cloudless.coordinator.rpc.connections.sources import peer_name, source_of
 
-ProtocolFactory: TypeAlias = Callable[[], asyncio.Protocol]
+type ProtocolFactory = Callable[[], asyncio.Protocol]
 
 BYTES_MAX: Final = 64 * 1024  # reading pauses after this many bytes
 PAUSED_S: Final = 5.0  # enough to verify the token in the headers that were read

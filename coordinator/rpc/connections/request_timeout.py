@@ -1,7 +1,5 @@
 """Enforces the time limit for receiving a request message. Deadlines apply only after the message is complete."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Final
 

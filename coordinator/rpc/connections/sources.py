@@ -1,7 +1,5 @@
 """Converts client addresses to gRPC's name for a peer, and to the source that limits apply to."""
 
-from __future__ import annotations
-
 import ipaddress
 from typing import Any, Final
 from urllib.parse import quote, unquote

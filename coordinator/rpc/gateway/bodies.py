@@ -1,7 +1,5 @@
 """Reads request bodies within size limits, and parses large ones in the work pool."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final

@@ -1,8 +1,6 @@
 """Hosts the console in the coordinator. A session's credential is a bearer token, and its calls pass through the normal
 pipeline, with the browser's address. A browser's client certificate is never passed on."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from functools import lru_cache
@@ -58,7 +56,7 @@ class _PipelineApi:
             on_finding(finding)
         return response
 
-    def stream(self, method: str, request: Message | AsyncIterator[Message]) -> AsyncGenerator[Any, None]:
+    def stream(self, method: str, request: Message | AsyncIterator[Message]) -> AsyncGenerator[Any]:
         return inner_calls.stream(self._pipeline, _PATHS[method], request, self.context.another(self._metadata))
 
 

@@ -1,7 +1,5 @@
 """Implements, for an HTTP request, the subset of `grpc.aio.ServicerContext` that the pipeline and the handlers use."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from http import HTTPStatus
 from typing import Any

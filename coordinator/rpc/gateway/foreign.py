@@ -4,8 +4,6 @@ A route only translates. It reaches the coordinator through `Exchange.call`, whi
 pipeline with the request's credentials, so authentication, roles, limits, metrics and the audit log work as for gRPC.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import importlib
@@ -131,7 +129,7 @@ class Exchange:
         credentials."""
         return await inner_calls.call(self._pipeline, API + rpc, request, self._context_of(rpc, token))
 
-    def stream(self, rpc: str, request: Message | AsyncIterator[Message]) -> AsyncGenerator[Any, None]:
+    def stream(self, rpc: str, request: Message | AsyncIterator[Message]) -> AsyncGenerator[Any]:
         """Calls a streaming RPC, and returns its responses. Use `contextlib.aclosing`, which ends the call."""
         return inner_calls.stream(self._pipeline, API + rpc, request, self._context_of(rpc, None))
 

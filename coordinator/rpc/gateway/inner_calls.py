@@ -1,7 +1,5 @@
 """Calls the pipeline from within the coordinator, for a route that needs the response as a message."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
 from types import SimpleNamespace
@@ -31,7 +29,7 @@ async def call(pipeline: Pipeline, path: str, request: Any, context: HttpContext
     return response
 
 
-async def stream(pipeline: Pipeline, path: str, request: object, context: HttpContext) -> AsyncGenerator[object, None]:
+async def stream(pipeline: Pipeline, path: str, request: object, context: HttpContext) -> AsyncGenerator[object]:
     """Yields the responses of a streaming RPC. Use `contextlib.aclosing`, which ends the call."""
     responses: asyncio.Queue[Any] = asyncio.Queue(1)
     context.write = responses.put

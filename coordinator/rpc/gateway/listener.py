@@ -4,8 +4,6 @@ Unary calls return one JSON object. Streams return one object per line (applicat
 raw bytes. A failed JSON stream ends with the line `{"error": ...}`; a failed byte stream is aborted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -1,7 +1,5 @@
 """Accepts YAML manifests instead of JSON in a request body (`Content-Type: application/yaml`)."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Any, Final

@@ -1,8 +1,6 @@
 """Serves the console behind an ingress. It has only the console's routes: the API needs a session there, not a
 token."""
 
-from __future__ import annotations
-
 from aiohttp import web
 
 from cloudless.console.server import Console

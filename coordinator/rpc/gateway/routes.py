@@ -1,7 +1,5 @@
 """Matches HTTP requests to RPCs, by the routes in the `Method` declarations."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 from urllib.parse import parse_qsl

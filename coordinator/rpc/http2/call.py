@@ -1,7 +1,5 @@
 """Implements one gRPC call: the handler's context, and the call's lifecycle from the first message to the trailers."""
 
-from __future__ import annotations
-
 import asyncio
 import zlib
 from collections import deque

@@ -1,7 +1,5 @@
 """Moves data between the socket of a client connection and its calls."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import struct

@@ -4,8 +4,6 @@ Verifying a client blocks the event loop for about a millisecond, and thousands 
 outage. Verifying all of them in one iteration would delay heartbeats enough to trigger a leader election.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl
@@ -67,7 +65,7 @@ class Listener:
         for _ in range(_ACCEPTED_PER_TURN):
             try:
                 client, _ = self._bound.accept()
-            except (BlockingIOError, InterruptedError, ConnectionAbortedError):
+            except BlockingIOError, InterruptedError, ConnectionAbortedError:
                 return
             except OSError as error:
                 log.warning("rpc.cannot_accept", error=str(error), again_in_s=_PAUSE_S)

@@ -1,7 +1,5 @@
 """Parses and builds gRPC's HTTP/2 header fields and trailers (github.com/grpc/grpc, doc/PROTOCOL-HTTP2.md)."""
 
-from __future__ import annotations
-
 import binascii
 import re
 from collections.abc import Iterable

@@ -5,8 +5,6 @@ distinguishes the two by the lengths of frames (RFC 9113, 4.1 and 6.1) and of gR
 keeps no payload: it sees only bytes that the session has accepted.
 """
 
-from __future__ import annotations
-
 import struct
 from dataclasses import dataclass
 from typing import Final

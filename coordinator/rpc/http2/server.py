@@ -5,8 +5,6 @@ together start in the loop iteration that reads them, and their responses are se
 certificate is on `probation` until it shows a valid token (see docs/adr/0038-http2-server.md).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -3,8 +3,6 @@
 It turns received bytes into request records, and responses into bytes to send.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from importlib import import_module
 from typing import Any, Final, Protocol

@@ -4,8 +4,6 @@ Each log entry that a call proposes carries its record (`carried`), so the recor
 records go to the `Recorder`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Iterable
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Finds the resource that a request is about. Only names are read from a request, and only if they look like names."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Authenticates a call: checks the bearer token or the verified client certificate against the replicated state."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Collection, Sequence

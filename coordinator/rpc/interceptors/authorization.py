@@ -1,7 +1,5 @@
 """Authorizes a call: checks a method's access rule before its handler runs, and again while a stream stays open."""
 
-from __future__ import annotations
-
 import asyncio
 import operator
 from collections import Counter

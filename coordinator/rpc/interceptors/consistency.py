@@ -8,8 +8,6 @@ Other methods do not wait. If a follower rejects such a call for a reason that r
 the call once more after the barrier.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING, Any, Final, Protocol
 

@@ -1,7 +1,5 @@
 """Sets the deadlines of unary calls: applies the default if the client sets none, and caps longer deadlines."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from contextvars import Context

@@ -1,7 +1,5 @@
 """Limits concurrent unauthenticated calls, in total and per client address."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ A credential is verified before the limit is consulted, so a valid credential al
 address. Tokens are too long to guess; the limit bounds the work that failures cause, such as read barriers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Tells a client in a call's trailers that its list of coordinators, trust bundle or certificate is out of date."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from cloudless.coordinator.rpc.call import Call, Signature

@@ -1,7 +1,5 @@
 """Sets each call's request id, log context and span, and records metrics and failures, as the outermost interceptor."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

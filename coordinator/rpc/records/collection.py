@@ -1,10 +1,8 @@
 """Describes a set of records to `listing` and `watching`: the built-in ones, and any `Table`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
@@ -13,7 +11,6 @@ from cloudless.coordinator.core.topology import labels_of
 from cloudless.core.model import JoinToken, Node, Replica, ReplicaPhase, WorkloadRecord
 from cloudless.core.ordinals import has_ordinals, replica_name
 
-T = TypeVar("T")
 Key = str | tuple[str, str]
 Derived = Callable[[State, State, Iterable[Change]], Iterable[Key]]
 
@@ -23,7 +20,7 @@ def no_keys(before: State, after: State, changes: Iterable[Change]) -> Iterable[
 
 
 @dataclass(frozen=True, slots=True)
-class Collection(Generic[T]):
+class Collection[T]:
     """Describes how one kind is found, ordered and filtered. `touched` names the keys whose API representation a change
     may have altered."""
 

@@ -1,7 +1,5 @@
 """Implements list RPCs for any `Collection`: label selectors, namespaces, pagination and id prefixes."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import hashlib
@@ -9,7 +7,7 @@ import heapq
 import json
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from cloudless.coordinator.core.link_index import INDEXED
 from cloudless.coordinator.core.state import State
@@ -27,7 +25,6 @@ from cloudless.errors import InvalidArgument, NotFound
 if TYPE_CHECKING:
     from cloudless.api.v1 import control_pb2, policy_pb2, secret_pb2
 
-T = TypeVar("T")
 
 PAGE_SIZE_DEFAULT: Final = 500
 PAGE_SIZE_MAX: Final = 1000
@@ -37,7 +34,7 @@ _NAMED_MAX: Final = 3  # maximum ids listed in one error
 
 
 @dataclass(frozen=True, slots=True)
-class Query(Generic[T]):
+class Query[T]:
     """Holds the filters of a list or watch. `visible`: whether the caller asked for a namespace and may see it; always
     true for cluster-wide resources. `where`: the kind's own filter. `digest` binds page tokens to these filters."""
 
@@ -125,7 +122,7 @@ def page_size(paging: Paging) -> int:
     return paging.page_size or PAGE_SIZE_DEFAULT
 
 
-def page(
+def page[T](
     collection: Collection[T], snapshot: Snapshot[State], query: Query[T], paging: Paging, render: Callable[[T], Any]
 ) -> Page:
     """Returns one page of rendered items, ordered by key. It has fewer than requested if the items are large.
@@ -154,7 +151,7 @@ def page(
     return Page(tuple(messages), next_token, revision)
 
 
-def _matching(collection: Collection[T], state: State, query: Query[T], last: Key | None) -> Iterator[tuple[Any, T]]:
+def _matching[T](collection: Collection[T], state: State, query: Query[T], last: Key | None) -> Iterator[tuple[Any, T]]:
     """Yields the key and item of each record that matches the query and sorts after `last`."""
     for item in _candidates(collection, state, query):
         key: Any = collection.key(item)
@@ -162,7 +159,7 @@ def _matching(collection: Collection[T], state: State, query: Query[T], last: Ke
             yield key, item
 
 
-def _candidates(collection: Collection[T], state: State, query: Query[T]) -> Iterable[T]:
+def _candidates[T](collection: Collection[T], state: State, query: Query[T]) -> Iterable[T]:
     """Returns the items that may match: only its members for a list of one app or project, and otherwise all."""
     records, kind = collection.table(state), INDEXED.get(collection.name, "")
     for term in query.selector.requirements if kind and query.namespace else ():
@@ -188,7 +185,7 @@ def decode_token(token: str, collection: Collection[Any], digest: str) -> tuple[
     try:
         fields = json.loads(base64.b64decode(token + "=" * (-len(token) % 4), altchars=b"-_", validate=True))
         name, issued_for, revision, last = fields
-    except (ValueError, TypeError, binascii.Error, RecursionError):
+    except ValueError, TypeError, binascii.Error, RecursionError:
         raise bad from None
     # Tokens are unsigned, so reject any whose key does not fit the kind, or whose revision overflows an int64.
     if name != collection.name or issued_for != digest or type(revision) is not int or not 0 <= revision < 2**63:
@@ -201,7 +198,7 @@ def decode_token(token: str, collection: Collection[Any], digest: str) -> tuple[
     return revision, parts[0] if len(parts) == 1 else tuple(parts)
 
 
-def exact(collection: Collection[T], state: State, text: str, *, namespace: str = "") -> T:
+def exact[T](collection: Collection[T], state: State, text: str, *, namespace: str = "") -> T:
     """Returns the item whose id is exactly `text`. Use it for changes: a prefix may match another item once the
     intended item is deleted. Raises NotFound, whose remedy lists the ids with that prefix."""
     found = collection.table(state).get(text)
@@ -215,7 +212,7 @@ def exact(collection: Collection[T], state: State, text: str, *, namespace: str 
     raise not_found(collection.name, text, namespace, remedy=remedy)
 
 
-def by_prefix(collection: Collection[T], state: State, text: str, *, namespace: str = "") -> T:
+def by_prefix[T](collection: Collection[T], state: State, text: str, *, namespace: str = "") -> T:
     """Returns the item whose id is `text`, or the only item with that id prefix. Use it only for reads. Raises
     NotFound, and InvalidArgument (AmbiguousPrefix)."""
     whole = collection.table(state).get(text)
@@ -236,7 +233,7 @@ def by_prefix(collection: Collection[T], state: State, text: str, *, namespace: 
     raise not_found(collection.name, text, namespace)
 
 
-def _with_prefix(collection: Collection[T], state: State, text: str, namespace: str) -> list[T]:
+def _with_prefix[T](collection: Collection[T], state: State, text: str, namespace: str) -> list[T]:
     """Returns the namespace's items whose keys start with the text, or none for empty text."""
     table = collection.table(state).items() if text else ()
     return [item for key, item in table if key.startswith(text) and collection.namespace(item) == namespace]

@@ -1,11 +1,9 @@
 """Implements watch RPCs for any `Collection`: streams the current records, then each change."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable
 from contextlib import closing
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.records.collection import Collection, Key
@@ -14,14 +12,11 @@ from cloudless.coordinator.store.store import Batch, Store
 from cloudless.core.replacing import replace
 from cloudless.errors import InvalidArgument
 
-T = TypeVar("T")
-
-
 # All changes up to a message's `revision` have been sent, so a broken watch can resume from that revision.
 
 
 @dataclass(frozen=True, slots=True)
-class Present(Generic[T]):
+class Present[T]:
     """Reports an item as it is in `state`."""
 
     item: T
@@ -53,7 +48,7 @@ class Synced:
         return {"revision": self.revision, "synced": True}
 
 
-async def watch(
+async def watch[T](
     store: Store[State], collection: Collection[T], query: Query[T], *, from_revision: int
 ) -> AsyncIterator[Present[T] | Gone | Synced]:
     """Streams a collection. From revision 0: every matching item ordered by key, then `Synced`, then changes. From a
@@ -91,7 +86,7 @@ async def watch(
             before = batch.kept  # a later state would hide the changes in between
 
 
-def _changes(
+def _changes[T](
     collection: Collection[T], query: Query[T], batch: Batch[State], before: State | None, state: State
 ) -> Iterable[Present[T] | Gone]:
     """Yields `Present` or `Gone` for each record of the query that the batch affected."""
@@ -114,7 +109,7 @@ def _namespace_of(key: Key) -> str:
     return key[0] if isinstance(key, tuple) else ""
 
 
-def _was_shown(collection: Collection[T], query: Query[T], before: State | None, key: Key, namespace: str) -> bool:
+def _was_shown[T](collection: Collection[T], query: Query[T], before: State | None, key: Key, namespace: str) -> bool:
     """Returns whether the watcher may know the item. If `before` is None, decides by the item's namespace."""
     if before is None:
         return query.visible(namespace)

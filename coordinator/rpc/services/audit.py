@@ -1,7 +1,5 @@
 """Implements AuditService, which lists and exports the audit log."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Implements AuthorityService: rotates the CA, and serves members that follow a rotation or return after an absence."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from typing import Final

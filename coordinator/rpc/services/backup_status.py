@@ -1,7 +1,5 @@
 """Implements BackupStatusService, which serves `cloudless.backups.protection` from the same facts as the problems."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Implements AccessService, which evaluates a method's access rule for the caller without making the call."""
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Callable, Mapping
 from typing import Final

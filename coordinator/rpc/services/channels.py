@@ -1,7 +1,5 @@
 """Helps handlers that use a channel to a node: reads its frames, and relays bytes in both directions."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Coroutine

@@ -1,7 +1,5 @@
 """Implements ClusterService: cluster status, membership changes, leadership transfer and backups."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import AsyncIterator, Awaitable, Iterator

@@ -4,8 +4,6 @@ Compose projects keep their passwords there, and the app's source needs the oper
 message in place.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 

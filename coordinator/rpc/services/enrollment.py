@@ -1,7 +1,5 @@
 """Implements EnrollmentService, which exchanges a join token and a signing request for a first certificate."""
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 import secrets

@@ -1,7 +1,5 @@
 """Implements EventService, which lists and watches the events in the state. A watch can resume after any index."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import closing
 from typing import Any, Final

@@ -1,8 +1,6 @@
 """Implements MemberService: calls between coordinators. The caller's id comes from its certificate, never from a
 message."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing

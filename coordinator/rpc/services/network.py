@@ -1,7 +1,5 @@
 """Implements the network paths, pings and diagnostics of NodeService, which nodes run on request over a channel."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Final

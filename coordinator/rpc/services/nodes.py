@@ -1,7 +1,5 @@
 """Implements NodeService, which serves the nodes in the replicated state with the latest reports of their agents."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Implements PlanningService, which explains placements and runs dry runs. It changes nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any, Final

@@ -1,10 +1,8 @@
 """Implements ProblemService, which gathers the facts through the API's own list handlers and serves `find_problems`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from google.protobuf.message_factory import GetMessageClass
 
@@ -21,8 +19,6 @@ from cloudless.problems.find import find_problems
 from cloudless.problems.messages import to_message
 from cloudless.problems.model import SOURCES, Facts, Source
 
-T = TypeVar("T")
-
 PROBLEMS_MAX: Final = 1000
 _PAGE_SIZE: Final = 50  # small, because building a page blocks the event loop
 
@@ -35,7 +31,7 @@ class FactReader:
         # Each call scans the state. With a single lock, one share waiting for the pool would stall all other shares.
         self._gathering = work_pool.Turns()
 
-    async def judge(
+    async def judge[T](
         self,
         decide: Callable[[Facts], T],
         sources: Sequence[Source],

@@ -1,7 +1,5 @@
 """Serves the console and webhooks to ingress nodes, through their own connections. It needs no `listen.http`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

@@ -3,8 +3,6 @@
 The signature of the request proves possession of the member's key, and the certificate is useless without that key.
 """
 
-from __future__ import annotations
-
 import structlog
 
 from cloudless.coordinator.access.core import readmission

@@ -1,7 +1,5 @@
 """Serves ranges of a stored release to a node that needs a further part of it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import session_pb2 as pb

@@ -1,13 +1,11 @@
 """Implements SessionService, the agents' API. A node's id comes from its certificate, never from a message."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import Counter as Count
 from collections.abc import Awaitable
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import structlog
 
@@ -37,7 +35,6 @@ from cloudless.identity.spiffe import NODE, SpiffeId
 log = structlog.get_logger(__name__)
 
 
-T = TypeVar("T")
 ReachStream = GrpcMessageStream[pb.ReachReplicaResponse, pb.ReachReplicaRequest]
 CopyStream = GrpcMessageStream[pb.ReachVolumeCopyResponse, pb.ReachVolumeCopyRequest]
 BlobStream = GrpcMessageStream[pb.FetchBlobResponse, pb.FetchBlobRequest]
@@ -164,7 +161,7 @@ class Sessions:
         )
 
 
-async def _unless_stalled(work: Awaitable[T]) -> T:
+async def _unless_stalled[T](work: Awaitable[T]) -> T:
     """Awaits the work, and raises `TransferStalled` if it takes too long."""
     try:
         async with asyncio.timeout(_STALL_S):

@@ -1,7 +1,5 @@
 """Gathers the nodes' reports on stored data for `at_stake`, and refuses changes that would erase the data."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Implements TokenService, which manages join tokens. The JWT is signed for the response and never stored."""
 
-from __future__ import annotations
-
 import dataclasses
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Queries nodes, over channels, for the current resource usage of their replicas' containers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Iterable, Sequence

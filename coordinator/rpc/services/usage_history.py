@@ -1,7 +1,5 @@
 """Implements UsageService, which serves this coordinator's usage history."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from functools import partial
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Implements UserService: users, their role bindings and their certificates. `people.accounts` serves RevokeUser."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import structlog

@@ -1,11 +1,9 @@
 """Keeps catalog entries with the version of their last change, and encodes the update from any earlier version."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import takewhile
-from typing import Final, TypeAlias
+from typing import Final
 
 from cloudless.api.v1 import service_pb2, session_pb2
 from cloudless.coordinator.core.table import Key as ServiceKey
@@ -16,8 +14,8 @@ DIGESTS_KEPT: Final = 4096  # digests of earlier versions; a node that connects 
 _DIGEST_BYTES: Final = 16
 _ANSWERS_KEPT: Final = 16
 
-Key: TypeAlias = ServiceKey | str | tuple[str, str, str]  # a service, a node id, or `policies.KIND` plus a policy's key
-Entry: TypeAlias = service_pb2.CatalogueService | service_pb2.CatalogueNode | service_pb2.CataloguePolicy
+type Key = ServiceKey | str | tuple[str, str, str]  # a service, a node id, or `policies.KIND` plus a policy's key
+type Entry = service_pb2.CatalogueService | service_pb2.CatalogueNode | service_pb2.CataloguePolicy
 
 
 class CatalogueLog:

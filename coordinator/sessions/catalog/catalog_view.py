@@ -4,8 +4,6 @@ A node with a partial overlay map gets the catalog's common entries and the entr
 packets only between peers, so the node still knows the owner of every address that can reach it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from cloudless.api.v1 import service_pb2, session_pb2

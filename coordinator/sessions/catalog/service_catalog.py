@@ -4,8 +4,6 @@ Each coordinator builds one from its own state. Changes are batched briefly, so 
 does not send a thousand messages to each node.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Set

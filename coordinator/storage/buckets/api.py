@@ -1,7 +1,5 @@
 """Serves BucketService."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final

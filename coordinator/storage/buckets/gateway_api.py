@@ -1,7 +1,5 @@
 """Serves S3GatewayService, which gives access keys and buckets to the nodes that serve them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import bucket_pb2

@@ -12,8 +12,6 @@ An ingress node counts as a gateway node for the buckets that ingresses publish 
 An unknown key is NotFound, not Unauthenticated: the caller is the node, whose own identity is valid.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cloudless.coordinator.core.state import State

@@ -1,7 +1,5 @@
 """Serves the RPCs of BucketService for S3 access keys and endpoints."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import bucket_pb2 as pb

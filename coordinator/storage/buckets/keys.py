@@ -1,7 +1,5 @@
 """Stores S3 access keys. A revoked key is deleted, and each new one deletes those that no longer work. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.access.api_tokens import state as api_tokens

@@ -1,7 +1,5 @@
 """Finds the buckets that ingresses publish. An ingress node serves those from its own storage process. It is pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Set
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Makes, seals and opens data keys and the secrets of access keys. The log never has one in the clear."""
 
-from __future__ import annotations
-
 import base64
 import hmac
 import secrets

@@ -1,7 +1,5 @@
 """Decides which snapshot policy a bucket follows. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from cloudless.coordinator.core.persistent import Map

@@ -1,7 +1,5 @@
 """Stores buckets. Each has a sealed data key, whose name also makes the bucket's name unique in the fabric."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 from cloudless.coordinator.access.core.quotas.pools import share_excess

@@ -1,7 +1,5 @@
 """Finds the log archive. Its settings are those of its bucket: a label, the quota and an expiry rule (ADR 0073)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.state import State

@@ -1,8 +1,6 @@
 """Keeps what the in-memory state knows of the objects in the on-disk tables: usage, the collection horizon, and the
 keys that changed last (ADR 0046). These records change without revisions, events or watch batches."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.state import State

@@ -1,7 +1,5 @@
 """Derives the holders and gateways of the object store from the nodes and their storage records."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

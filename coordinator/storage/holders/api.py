@@ -1,7 +1,5 @@
 """Serves StorageService, the sessions of the nodes' storage processes."""
 
-from __future__ import annotations
-
 import weakref
 from typing import Any, Final
 from urllib.parse import unquote

@@ -4,8 +4,6 @@ It is valid for servers only and has no SPIFFE id, so it passes as no member of 
 by one reserved name, and HTTP clients by the host that they dialled, so it gets neither.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import Final
 

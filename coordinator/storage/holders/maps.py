@@ -1,8 +1,6 @@
 """Keeps one coordinator's storage map as numbered versions, so that each session is sent only what it lacks. It is
 pure."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Any, Final
 

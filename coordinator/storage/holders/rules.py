@@ -1,7 +1,5 @@
 """Decides which nodes run a storage process, what is recorded of them, and when they count as absent. Pure."""
 
-from __future__ import annotations
-
 import bisect
 import re
 from collections.abc import Iterator, Mapping

@@ -4,8 +4,6 @@ A record names the coordinator that has the node's session. That coordinator rec
 of the session. The leader records what follows from time and from other nodes' reports (`rules.corrections`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable

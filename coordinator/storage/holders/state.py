@@ -1,7 +1,5 @@
 """Stores a record for each node that has run a storage process."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType

@@ -1,7 +1,5 @@
 """Serves LogService."""
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import AsyncIterator
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """Lists, reads, writes and deletes the segments in the archive's bucket. They are ordinary objects of one chunk."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import secrets

@@ -4,8 +4,6 @@ It writes before it deletes, so an interruption leaves duplicates, which readers
 the retention.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import Counter, defaultdict, deque
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Collects the lines that agents send to this coordinator, and writes them together."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Orders the lines of many sources, in bounded memory and without reading more segments than needed."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections.abc import AsyncGenerator, Coroutine, Iterable, Sequence
@@ -17,7 +15,7 @@ _SEGMENTS_AT_ONCE: Final = 4
 _END: Final = TIME_MS_MAX + 1
 
 # Yields matching lines, with a time that none of its later lines precedes. It raises no CloudlessError.
-Batches = AsyncGenerator[tuple[list[Line], int], None]
+Batches = AsyncGenerator[tuple[list[Line], int]]
 
 
 @dataclass(eq=False, slots=True)
@@ -29,7 +27,7 @@ class Source:
     last_ms: int = _END
 
 
-async def in_order(sources: Sequence[Source]) -> AsyncGenerator[list[Line], None]:
+async def in_order(sources: Sequence[Source]) -> AsyncGenerator[list[Line]]:
     """Yields the lines of all sources in order, without duplicates. It always reads the sources that are furthest
     behind."""
     behind = [(source.first_ms, place) for place, source in enumerate(sources)]

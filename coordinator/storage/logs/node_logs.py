@@ -1,7 +1,5 @@
 """Reads the log of one container from its node, as lines."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from dataclasses import dataclass
@@ -32,7 +30,7 @@ class NodeLog:
     position: int = 0  # 0: nothing was read, or the agent reports no positions
     _counted: int = 0  # stands in for the positions of such an agent
 
-    async def read(self, *, tail_lines: int = -1, follow: bool = False) -> AsyncGenerator[list[Line], None]:
+    async def read(self, *, tail_lines: int = -1, follow: bool = False) -> AsyncGenerator[list[Line]]:
         """Yields batches of lines. Raises CloudlessError."""
         opening = session_pb2.LogsOpen(
             namespace=self.namespace,
@@ -72,5 +70,5 @@ def _time_ms(stamp: bytes) -> int:
     """Parses an ISO timestamp to Unix time within the segments' range, or returns 0 if it is invalid."""
     try:
         return min(max(0, round(datetime.fromisoformat(stamp.decode()).timestamp() * 1000)), segments.TIME_MS_MAX)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0

@@ -1,7 +1,5 @@
 """Serves one `ReadLogs` call: the existing lines of the nodes and the archive, then the new lines of the nodes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import AsyncExitStack, aclosing, suppress
@@ -37,7 +35,7 @@ class Query:
         self._gaps: list[pb.LogGap] = []  # not sent yet
         self._reported: set[str] = set()  # replicas, and the reasons of other gaps
 
-    async def run(self, *, tail_lines: int | None, follow: bool) -> AsyncGenerator[pb.ReadLogsResponse, None]:
+    async def run(self, *, tail_lines: int | None, follow: bool) -> AsyncGenerator[pb.ReadLogsResponse]:
         """Yields the existing lines in time order, a `caught_up` marker, and with `follow` the new lines."""
         sources = [*self._on_nodes(tail_lines), *await self._archived()]
         async with AsyncExitStack() as stack:
@@ -108,7 +106,7 @@ class Query:
             lines = self._selection.matching(lines, self._workloads)
             yield lines, segment.first_ms
 
-    async def _new_lines(self) -> AsyncGenerator[list[Line], None]:
+    async def _new_lines(self) -> AsyncGenerator[list[Line]]:
         """Yields sorted batches of new lines from all selected logs, until no more can come."""
         arrived: asyncio.Queue[list[Line]] = asyncio.Queue(16)
         followers: dict[Log, asyncio.Task[None]] = {}

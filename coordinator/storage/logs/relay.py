@@ -1,7 +1,5 @@
 """Stores and fetches encrypted chunks through a holder, which never gets their key."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Container
 from typing import Final

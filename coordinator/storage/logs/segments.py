@@ -9,22 +9,15 @@ The key states the format, so that it is known without a download. Format 1 has 
 after the ID, and any ending.
 """
 
-from __future__ import annotations
-
 import re
-import sys
 from collections.abc import Iterable, Iterator, Sequence
+from compression import zstd
 from typing import Final, NamedTuple
 
 import msgspec
 
 from cloudless.backups.repository.cipher import CHUNK_BYTES
 from cloudless.errors import Corrupt
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 FORMAT: Final = 1
 RECENT: Final = "_recent/"  # no namespace can have this name
@@ -128,7 +121,7 @@ def unpack(data: bytes) -> list[Line]:
         lines = _DECODER.decode_lines(decompressor.decompress(data, PLAIN_BYTES_MAX + 1))
         if decompressor.eof and all(0 <= line.time_ms <= TIME_MS_MAX and 0 <= line.position < 2**63 for line in lines):
             return lines
-    except (zstd.ZstdError, ValueError):
+    except zstd.ZstdError, ValueError:
         pass
     raise Corrupt("the object is not a segment of the log archive", reason="BadLogSegment")
 

@@ -1,7 +1,5 @@
 """Determines which lines a `ReadLogs` call asks for, and which containers on which nodes may have them. It is pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, NamedTuple

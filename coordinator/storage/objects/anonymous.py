@@ -1,9 +1,6 @@
 """Limits a read without an access key to what is public."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TypeVar
 
 from cloudless.api.v1 import object_pb2 as pb
 from cloudless.core.storage.bucket_access import SITE_KEY
@@ -11,10 +8,8 @@ from cloudless.errors import NotFound
 from cloudless.resources.bucket import public
 from cloudless.resources.bucket.model import Bucket
 
-T = TypeVar("T")
 
-
-def read(bucket: Bucket, request: object, query: Callable[[], T]) -> T:
+def read[T](bucket: Bucket, request: object, query: Callable[[], T]) -> T:
     """Returns the result of `query`, which answers `request`, if that is public. Raises PermissionDenied."""
     match request:
         case pb.GetObjectRequest():
@@ -29,7 +24,7 @@ def read(bucket: Bucket, request: object, query: Callable[[], T]) -> T:
     raise public.not_public()
 
 
-def _by_acl(query: Callable[[], T], *, may_know: bool) -> T:
+def _by_acl[T](query: Callable[[], T], *, may_know: bool) -> T:
     """Returns the result of `query` if the object's ACL makes it public. As in S3, only a client that may list a key
     can tell a missing object from a private one."""
     try:

@@ -1,7 +1,5 @@
 """Serves ObjectService to S3 gateways."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Applies the commands of object metadata. Apply reads no rows: it checks that those the proposer read are current."""
 
-from __future__ import annotations
-
 import itertools
 import operator
 import struct

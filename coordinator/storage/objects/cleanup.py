@@ -4,8 +4,6 @@ Age is measured with the monotonic timer alone. Every coordinator notes how far 
 leader knows it too; a restart only delays the removal.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

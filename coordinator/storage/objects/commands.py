@@ -1,8 +1,6 @@
 """Defines the log commands of object metadata. Each class has the fields of its message in object_log.proto, and a
 class whose name starts with Stored has the columns of its table."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.commands import Command

@@ -4,8 +4,6 @@ Every outcome goes through the log, a refusal too, and leaves a receipt. A retry
 the first attempt in apply, because both name the same keys. So at most one attempt of a request counts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import hashlib

@@ -1,7 +1,5 @@
 """Collects the edits of one request on top of the rows, and turns them into an `ObjectChange`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

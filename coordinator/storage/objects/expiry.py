@@ -1,7 +1,5 @@
 """Enforces the buckets' expiry rules on the leader, with a paced scan of the keys that the rules name."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from functools import partial

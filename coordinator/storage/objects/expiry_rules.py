@@ -1,7 +1,5 @@
 """Decides what expiry rules delete, and up to which time the clock is trusted for that."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

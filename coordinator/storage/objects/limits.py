@@ -1,7 +1,5 @@
 """Checks what a gateway sends, as far as that needs no state. The limits keep every change within one log entry."""
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Sequence

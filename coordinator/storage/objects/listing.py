@@ -1,10 +1,8 @@
 """Lists objects, versions and uploads. A page costs at most one seek for each of its entries, whatever lies between."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from cloudless.api.v1 import object_pb2 as pb
 from cloudless.coordinator.core.disk_table import Row
@@ -15,7 +13,7 @@ from cloudless.errors import InvalidArgument
 from cloudless.resources.bucket.model import Bucket
 
 # A key, and a rank or data id within it. Listings continue behind a position.
-Position: TypeAlias = tuple[bytes, Any]
+type Position = tuple[bytes, Any]
 
 END: Final = b"\xff"  # appended to a prefix, it sorts behind all its keys: UTF-8 never has this byte
 RANK_MIN: Final = -(2**63)

@@ -1,7 +1,5 @@
 """Defines the queries that read one object or upload."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from cloudless.api.v1 import object_pb2 as pb

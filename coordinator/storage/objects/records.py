@@ -1,7 +1,5 @@
 """Looks up single rows, and converts them to the messages of the API."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1.object_pb2 import ObjectRecord, PartRecord, UploadRecord

@@ -1,7 +1,5 @@
 """Defines the refusals that depend on the state. A receipt stores only the reason, so that their texts may change."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound

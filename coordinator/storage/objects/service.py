@@ -1,12 +1,10 @@
 """Implements the calls of ObjectService, without gRPC. It needs only a store, so the simulator runs it too."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from google.protobuf.message import Message
 
@@ -22,9 +20,6 @@ from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.tables.view import View
 from cloudless.core.storage.bucket_access import UNSIGNED_KEYS
 from cloudless.resources.bucket.model import Bucket
-
-T = TypeVar("T")
-M = TypeVar("M", bound=Message)
 
 _DELETIONS_PER_CHANGE: Final = 32  # each may rewrite a version with all its attributes
 _WITH_ATTRIBUTES_MAX: Final = 128  # of the largest objects' records, so many fit into a response
@@ -168,7 +163,7 @@ class ObjectStore:
             lambda draft: uploads.abort_upload(draft, key, request.upload_id),
         )
 
-    async def _read(self, caller: Caller, request: Any, query: Callable[[View, Bucket], T]) -> T:
+    async def _read[T](self, caller: Caller, request: Any, query: Callable[[View, Bucket], T]) -> T:
         """Waits for a read barrier, authorizes the caller, and runs the query on the bucket's rows."""
         await self._store.read_barrier()
         state, now_ms = self._store.snapshot.state, self._store.now_ms()
@@ -179,7 +174,7 @@ class ObjectStore:
             )
         return await self._store.tables.read(lambda view: query(view, bucket))
 
-    async def _write(
+    async def _write[M: Message](
         self,
         caller: Caller,
         request: Any,

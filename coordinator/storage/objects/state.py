@@ -1,7 +1,5 @@
 """Registers the commands and tables of object metadata."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType

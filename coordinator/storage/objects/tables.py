@@ -5,8 +5,6 @@ bytewise.
 uploaded in parts has only part 0.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.disk_table import DiskTable, columns_of

@@ -3,8 +3,6 @@
 An upload's id is the data id of the object that it becomes, so completing it moves no extents.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Decides writes of objects by S3's rules. A function edits its `ObjectEdits` and returns the response, or refuses."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Serves RepairService."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import repair_pb2 as pb

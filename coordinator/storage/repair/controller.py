@@ -1,8 +1,6 @@
 """Runs the leader's repair loop. A survey finds the chunks that need work; each is then planned again on its present
 rows, until nothing is left to do. Batches are in the replicated state, so any coordinator can serve them."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Classifies holders as online, away or gone, and gathers the inputs of planning from the state. Pure."""
 
-from __future__ import annotations
-
 import enum
 import hashlib
 from collections import Counter

@@ -1,7 +1,5 @@
 """Answers the workers of the holders, on any coordinator. A holder's report changes only its own rows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

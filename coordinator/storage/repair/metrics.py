@@ -1,7 +1,5 @@
 """Publishes the metrics of the object store's health. Every coordinator reports the leader's last survey."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from prometheus_client import Gauge

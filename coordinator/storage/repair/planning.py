@@ -5,8 +5,6 @@ those that remain meet the bucket's policy and their own holders have just verif
 disk that has died unnoticed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from itertools import islice

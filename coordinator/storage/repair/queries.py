@@ -1,7 +1,5 @@
 """Reads the chunk tables in bounded pieces. Every function blocks, and runs inside `Tables.read`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final

@@ -1,7 +1,5 @@
 """Defines the replicated records of repair. Each class has the fields of its message in repair.proto."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.state import State

@@ -4,8 +4,6 @@
 - A row is removed only if it was not put again since the query on which its removal was decided.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Annotated, Final
 

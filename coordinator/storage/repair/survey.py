@@ -1,7 +1,5 @@
 """Sums up the health of all chunks, page by page, and keeps the names of those that most need work. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Container, Hashable, Iterable
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Waits for a condition on the replicated state, without polling an idle store."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import closing, suppress

@@ -1,7 +1,5 @@
 """Serves BucketSnapshotService."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from typing import Final

@@ -1,7 +1,5 @@
 """Decides when a bucket's snapshot is due, and what a node's report changes. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.aio.backoff import exponential_delay

@@ -1,7 +1,5 @@
 """Stores the progress and the results of a bucket's snapshots. The texts of the events are replicated state."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType

@@ -1,7 +1,5 @@
 """Decides what a change does to stored data. Plans, drains, the console and the API's refusals all use `at_stake`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum

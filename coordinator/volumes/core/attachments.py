@@ -5,8 +5,6 @@ not stopping, so a replaced or forgotten replica is left with an older one, and 
 with an older epoch runs.
 """
 
-from __future__ import annotations
-
 from cloudless.coordinator.access.core.quotas.limits import storage_excess
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition

@@ -1,7 +1,5 @@
 """Looks up the restore checks of volumes. Each repository records its latest one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Final
 

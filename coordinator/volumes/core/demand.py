@@ -1,7 +1,5 @@
 """Computes what the persistent volumes of one replica require of its node."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.access.core.quotas.limits import storage_excess
 from cloudless.coordinator.core.maintenance import maintenance_of
 from cloudless.coordinator.core.schemas import OUTCOMES_SCHEMA

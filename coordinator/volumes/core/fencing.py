@@ -5,8 +5,6 @@ shares a volume with it and is stopping or of another generation, and any of the
 as it asks for. Only the node's report ends that: a replica on an unreachable or lost node may still run.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.state import State

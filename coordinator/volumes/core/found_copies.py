@@ -5,8 +5,6 @@ copy that a later move, restore or failover began has a higher one. It is Unclai
 node could otherwise attract any workload, with its secrets, by reporting its volume.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core import versions

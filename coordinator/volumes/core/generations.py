@@ -5,8 +5,6 @@ does the log record it. So the node's own disk never has less than the log, what
 was restored from a backup only remembers less. No two devices get the same generation.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.commands import Command

@@ -1,7 +1,5 @@
 """Records the free space and the pressure that a node reports, when they have changed enough to matter."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core import versions

@@ -1,9 +1,7 @@
 """Lists the volumes of a node, the space that they reserve, and the replicas and workloads that use a volume."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 from cloudless.changes.links import PER_REPLICA
 from cloudless.coordinator.access.core.quotas.limits import storage_left
@@ -30,11 +28,8 @@ from cloudless.resources.volume.transfer import UNDECIDED
 
 THIN_SCHEMA: Final = 17
 
-K = TypeVar("K")
-V = TypeVar("V")
 
-
-def grouped(pairs: Iterable[tuple[K, V]]) -> Mapping[K, tuple[V, ...]]:
+def grouped[K, V](pairs: Iterable[tuple[K, V]]) -> Mapping[K, tuple[V, ...]]:
     found: dict[K, list[V]] = {}
     for key, value in pairs:
         found.setdefault(key, []).append(value)

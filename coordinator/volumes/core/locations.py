@@ -4,8 +4,6 @@ A share without `spec.node` *roams*: every node with one of its replicas mounts 
 then only the node that reports on it, takes its snapshots and serves `cp`.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from typing import Final

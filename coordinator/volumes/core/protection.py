@@ -1,7 +1,5 @@
 """Defines the fabric's default protection, and decides which volumes it covers."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 from cloudless.coordinator.core.state import State

@@ -1,7 +1,5 @@
 """Decides which parts of a node's volume report go into the log, and when a volume without a size grows."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 from typing import Final

@@ -1,7 +1,5 @@
 """Defines the table of restore points, and decides which snapshots their retention keeps (ADR 0110)."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping, Sequence
 from typing import Final

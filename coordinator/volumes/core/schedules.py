@@ -1,7 +1,5 @@
 """Decides which snapshot policy a volume follows: its own, that of its app or namespace, or the fabric's default."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Mapping
 from typing import Final

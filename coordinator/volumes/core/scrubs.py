@@ -1,7 +1,5 @@
 """Looks up the scrub or repair that a copy of a volume runs, and the copies that its damaged files need."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.state import State

@@ -1,7 +1,5 @@
 """Defines the tables of volume snapshots and their repositories, and lookups in them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -4,8 +4,6 @@ A standby is a volume record with `copy_of`, like the new copy of a transfer. A 
 other. `volumes.snapshots` plans and applies their rounds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from cloudless.coordinator.core.persistent import Map

@@ -1,7 +1,5 @@
 """Suspends the off-site target of a fabric that is restored from it. The restore applies this before any loop runs."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition

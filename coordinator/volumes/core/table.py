@@ -1,7 +1,5 @@
 """Defines the table of volumes, and the writes that several commands share."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final
 

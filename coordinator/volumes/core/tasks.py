@@ -1,7 +1,5 @@
 """Lists the captures, restores, prunes and rounds that a node must run, and the buckets that they let it use."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 

@@ -1,8 +1,6 @@
 """Derives what moves, restores and failovers mean for the reconciler, the assignments and the API. `volumes.snapshots`
 plans and applies them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from cloudless.coordinator.core.state import State

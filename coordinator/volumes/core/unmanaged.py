@@ -1,7 +1,5 @@
 """Lists the data that services write outside volumes, of which nothing makes a copy."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

@@ -4,8 +4,6 @@ Every workload of an app or a Compose project counts for all its volumes, becaus
 database.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 

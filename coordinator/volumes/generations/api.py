@@ -1,7 +1,5 @@
 """Implements GenerationService."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import generation_pb2 as pb

@@ -1,7 +1,5 @@
 """Applies the generations that nodes report, and a user's acceptance of an older node or volume."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType

@@ -1,7 +1,5 @@
 """Implements VolumeService."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.airflow_runtime import layout

@@ -1,7 +1,5 @@
 """Implements VolumeFilesService."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING, Final
 

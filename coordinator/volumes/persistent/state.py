@@ -1,7 +1,5 @@
 """Applies the commands of users to volumes. `volumes.core` and `fsm.apply.volumes` bind, attach and observe them."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core import versions

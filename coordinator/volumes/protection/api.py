@@ -1,7 +1,5 @@
 """Implements ProtectionService."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import protection_pb2 as pb

@@ -1,7 +1,5 @@
 """Stores the fabric's default protection."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType

@@ -1,7 +1,5 @@
 """Serves `ListUnmanagedData`. The console and `doctor` ask often, so the nodes' answers are kept for a while."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Implements SnapshotScheduleService."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import snapshotschedule_pb2

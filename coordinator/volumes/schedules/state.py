@@ -1,7 +1,5 @@
 """Stores snapshot schedules."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType

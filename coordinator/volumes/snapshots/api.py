@@ -1,7 +1,5 @@
 """Implements VolumeSnapshotService."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import volumesnapshot_pb2 as pb

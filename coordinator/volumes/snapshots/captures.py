@@ -1,7 +1,5 @@
 """Applies the commands that create, begin, fail and delete snapshots."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Container
 from datetime import UTC, datetime, timedelta

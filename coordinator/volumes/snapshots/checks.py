@@ -1,7 +1,5 @@
 """Plans and records the restore checks of volumes with a snapshot schedule."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Annotated, Final
 

@@ -1,7 +1,5 @@
 """Defines the log entries about snapshots and transfers. volumesnapshot.proto describes each."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Connects the planners of snapshots and transfers to the generic reconcile loop."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable, Iterator
 

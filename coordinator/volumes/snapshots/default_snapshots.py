@@ -1,7 +1,5 @@
 """Decides when the default snapshots in the fabric's own object store are taken and deleted."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

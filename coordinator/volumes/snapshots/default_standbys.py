@@ -1,7 +1,5 @@
 """Decides where a standby that nobody has asked for may go, and when it gives way."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.state import State

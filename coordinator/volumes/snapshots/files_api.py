@@ -1,8 +1,6 @@
 """Implements SnapshotFileService. A node reads the repository, so that no coordinator calls a user's endpoint, or holds
 a file list in memory."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Iterable
@@ -98,7 +96,7 @@ class SnapshotFiles(BaseHandlers):
 
     async def _read(
         self, request: pb.ListSnapshotFilesRequest | pb.ReadSnapshotPathRequest, asked: pb.SnapshotFilesOpen
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """Streams a node's answer about a snapshot's files, and renews the repository's lease meanwhile."""
         if len(request.path.encode()) > PATH_BYTES_MAX or "\0" in request.path:
             raise InvalidArgument(f"a path may have {PATH_BYTES_MAX} bytes, and no NUL", reason="BadPath")

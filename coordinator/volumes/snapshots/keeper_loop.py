@@ -1,7 +1,5 @@
 """Chooses, on the leader, the keepers of local snapshots, and records which snapshots each has whole."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 

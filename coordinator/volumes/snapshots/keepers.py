@@ -4,8 +4,6 @@ Such a snapshot is written only to its own node, so it needs no other node to be
 to the other keepers of its repository, such as laptops, whenever they are present.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

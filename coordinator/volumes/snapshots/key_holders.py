@@ -1,7 +1,5 @@
 """Decides which nodes may be given the key of a volume's snapshots, and the credentials of their bucket."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.inventory import takes_snapshots
 from cloudless.coordinator.volumes.core.snapshots import origin_of, stored_in

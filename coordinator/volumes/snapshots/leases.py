@@ -1,7 +1,5 @@
 """Lets a node read a repository in the fabric's store without a task, while a user browses one of its snapshots."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

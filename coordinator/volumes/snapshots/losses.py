@@ -1,7 +1,5 @@
 """Records what a read-back has found in the bucket of a repository, and asks for snapshots that replace lost ones."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from cloudless.backups.repository.repository import ROOTS

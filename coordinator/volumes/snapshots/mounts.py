@@ -1,7 +1,5 @@
 """Finds all that use a volume: workloads, whether they run or not, and the job steps of workflows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
 

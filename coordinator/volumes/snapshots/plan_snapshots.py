@@ -1,7 +1,5 @@
 """Decides the next entries for the snapshots of one volume name, and for one repository."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Applies what nodes report of their tasks, and gives out the tasks that prune repositories and retry clones."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

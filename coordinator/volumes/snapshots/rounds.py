@@ -4,8 +4,6 @@ A round's id and time are those of the entry that begins it. The source reads th
 whose round is done holds everything that was written before that time, whatever the nodes' clocks say.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.outcome import ApplyResult

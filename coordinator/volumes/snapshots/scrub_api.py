@@ -1,7 +1,5 @@
 """Implements VolumeScrubService."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import volume_pb2

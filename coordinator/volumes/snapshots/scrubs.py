@@ -1,7 +1,5 @@
 """Plans and records the scrubs and repairs of volumes and standbys, and the damage that any task reports."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

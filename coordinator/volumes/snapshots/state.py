@@ -1,7 +1,5 @@
 """Registers the tables and commands of volume snapshots and transfers."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType

@@ -1,7 +1,5 @@
 """Implements VolumeTaskService, which gives a node the keys for its tasks, and takes its reports."""
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import re

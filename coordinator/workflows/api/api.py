@@ -1,7 +1,5 @@
 """Declares the RPCs of runs and tasks."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import run_pb2, task_pb2, visit_pb2

@@ -1,7 +1,5 @@
 """Reads the caller of the current call, and validates the fields of its request."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from google.protobuf.message import Message

@@ -1,7 +1,5 @@
 """Lists runs from the on-disk table, and open tasks and incidents from the index."""
 
-from __future__ import annotations
-
 import heapq
 import re
 from collections.abc import Callable, Iterator, Sequence

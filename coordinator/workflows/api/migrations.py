@@ -1,7 +1,5 @@
 """Prepares the move of a run to the current version of its workflow."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.workflows.core.records import WorkflowVersion, successor
 from cloudless.coordinator.workflows.jobs.jobs import changed_jobs
 from cloudless.coordinator.workflows.runs.decoding import graph_of

@@ -1,7 +1,5 @@
 """Performs operator actions on runs. Each function returns the updated run; `advance` decides what is allowed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial

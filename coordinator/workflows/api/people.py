@@ -1,7 +1,5 @@
 """Authorises claims and completions of human tasks, and turns them into events of the run."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Derives the state of each step of a run from its history and its live tokens. Pure."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Finds one run, live or finished, and its history. Pass a read barrier first for a linearizable answer."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final

@@ -6,8 +6,6 @@ fixed number of engine records, `request/SLOT`. A stored format:
     [1, the time of the newest forgotten answer, [[digest, time, answer], ...]]
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Deletes finished runs whose retention has ended, and versions that no kept run uses, in bounded entries."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, Final
 

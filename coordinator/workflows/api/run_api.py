@@ -1,7 +1,5 @@
 """Implements `WorkflowRunService`."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing
 from functools import partial

@@ -1,7 +1,5 @@
 """Applies the command that deletes finished runs and unused versions. The proposer has looked them up on disk."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType

@@ -1,7 +1,5 @@
 """Implements `HumanTaskService` and `WorkerService`."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Mapping, Sequence
 from functools import partial

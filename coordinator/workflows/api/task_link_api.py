@@ -1,7 +1,5 @@
 """Implements the RPCs whose only credential is the code of an approval's answer link."""
 
-from __future__ import annotations
-
 import hmac
 import re
 from typing import Any, Final

@@ -5,8 +5,6 @@ every coordinator can check the code, and it stops working when that attempt end
 get a code. It is never part of a run, so no history, view or backup of a run has it.
 """
 
-from __future__ import annotations
-
 import hmac
 from typing import Any
 

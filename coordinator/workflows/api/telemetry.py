@@ -3,8 +3,6 @@
 The coordinator that commits a change counts it, so sum counters over coordinators. Each has all gauges.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from typing import Final

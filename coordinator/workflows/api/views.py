@@ -1,8 +1,6 @@
 """Builds the messages that show runs and tasks. Pure. Values are masked, except for the user or worker that does a
 task."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Folds a run's history into one message for each execution of a step. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Follows single runs as they change."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Collection, Iterator
 from contextlib import contextmanager
@@ -67,7 +65,7 @@ class Watches:
                 await watch.changed.wait()
             return graph_of(watch.ended.version), watch.ended.run
 
-    async def states(self, namespace: str, run_id: int) -> AsyncGenerator[tuple[Run, Progress], None]:
+    async def states(self, namespace: str, run_id: int) -> AsyncGenerator[tuple[Run, Progress]]:
         """Yields the run now and after changes, until it has finished. A slow reader misses states, but never the
         last."""
         progress = None

@@ -1,7 +1,5 @@
 """Applies workers' reports about their tasks. It reads the disk only when a report comes too late, or again."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final

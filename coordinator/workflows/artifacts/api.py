@@ -1,8 +1,6 @@
 """Implements ArtifactService. Like logs, artifacts need the operator role. A node reaches those of the steps that it
 runs."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Any, Final
 

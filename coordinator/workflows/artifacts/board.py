@@ -3,8 +3,6 @@
 It is kept in memory on every coordinator, and its authors repeat it, so a restart or a lost copy does no harm.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

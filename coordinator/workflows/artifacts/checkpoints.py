@@ -1,7 +1,5 @@
 """Finds the checkpoints of job steps: one artifact for each, which a note on the step's token names."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from cloudless.batch.core import artifacts

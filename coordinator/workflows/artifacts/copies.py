@@ -1,7 +1,5 @@
 """Keeps each part of an artifact on this coordinator and one more, so that the loss of one loses no work."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import zlib

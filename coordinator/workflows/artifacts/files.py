@@ -3,8 +3,6 @@
 A part's file has a format byte, the CRC-32 of its data in four bytes, and the data.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import re

@@ -1,7 +1,5 @@
 """Deletes the artifacts of deleted workflows and of ended steps, and uncollected ones. Runs on every coordinator."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Implements BatchService."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """Keeps warm containers for each batch step with items, and removes them when they are idle. Runs on the leader."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Collection
 from typing import Final

@@ -4,14 +4,12 @@ A node is not trusted. The first success of an item counts, whichever attempt or
 only from the replica that has the lease.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Set
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
@@ -40,7 +38,7 @@ SLOW_PERCENT: Final = 120  # of the time that the idle node would take
 _ITEMS_BYTES_MAX: Final = 2**20
 _CHECKPOINT: Final = "checkpoint"
 
-Copied: TypeAlias = Mapping[tuple[int, int], Set[str]]
+type Copied = Mapping[tuple[int, int], Set[str]]
 """By run and token: the nodes that this coordinator has given a speculative copy."""
 
 

@@ -1,7 +1,5 @@
 """Defines the warm containers of a batch step as a system workload, so that each matching node has one. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from typing import Final, NamedTuple

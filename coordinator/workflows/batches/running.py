@@ -1,7 +1,5 @@
 """Lists the items of a batch that nodes are running."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable, Iterator
 from typing import Final

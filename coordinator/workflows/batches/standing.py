@@ -1,7 +1,5 @@
 """Decides which warm replicas take items, and why the others do not. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

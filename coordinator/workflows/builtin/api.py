@@ -1,7 +1,5 @@
 """Registers the RPCs of the built-in worker and of direct inference."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.workflows.builtin import inference, tasks

@@ -7,8 +7,6 @@ An idle worker is scaled to zero first, and deleted once its replicas have ended
 for each replica's node, so new tasks would have no worker while such a node is away.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Final

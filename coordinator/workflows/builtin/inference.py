@@ -1,8 +1,6 @@
 """Implements InferenceService. Each call is a run from a hidden node of a workflow, so the built-in worker asks the
 provider."""
 
-from __future__ import annotations
-
 from contextlib import aclosing
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Implements BuiltinWorkerService. The worker runs on a node, so nothing that it sends is trusted."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from prometheus_client import Counter

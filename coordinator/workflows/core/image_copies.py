@@ -1,7 +1,5 @@
 """Decides which nodes keep the images of workflows that no registry has. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final
 

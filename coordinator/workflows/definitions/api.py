@@ -1,7 +1,5 @@
 """Implements WorkflowService."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

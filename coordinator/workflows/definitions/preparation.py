@@ -1,7 +1,5 @@
 """Turns a put request into its command: compiles the spec, and asks the policies about its job steps."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Checks what a compiled BPMN process needs from the fabric. Its spec, which is XML, shows none of that."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

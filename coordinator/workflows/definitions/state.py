@@ -1,7 +1,5 @@
 """Stores workflows. The proposer compiles them; apply stores the spec and the graph without reading either."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from typing import Annotated, Final

@@ -1,10 +1,8 @@
 """Implements WebhookService."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Final, TypeAlias
+from typing import Final
 
 from cloudless.aio import work_pool
 from cloudless.api.v1 import webhook_pb2 as pb
@@ -27,7 +25,7 @@ from cloudless.workflow.expressions.context import ExpressionError
 
 BODY_BYTES_MAX: Final = 60 * 1024  # a connection without a credential may send 64 KiB
 
-_Found: TypeAlias = tuple[WorkflowVersion, Webhook]
+type _Found = tuple[WorkflowVersion, Webhook]
 
 
 class Webhooks:

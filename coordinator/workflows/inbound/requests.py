@@ -1,8 +1,6 @@
 """Authenticates a webhook's request, and derives the process's input and the reply. Each function may raise
 InvalidArgument and ExpressionError."""
 
-from __future__ import annotations
-
 import base64
 import hmac
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Serves the webhooks of processes at /inbound/NAMESPACE/ID."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """Implements StepJobService: the logs of attempts for users; inputs, results and logs for the nodes that run them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

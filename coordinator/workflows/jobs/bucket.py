@@ -1,7 +1,5 @@
 """Refuses work whose results would be lost because the workflow's bucket does not exist. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import workflow_pb2

@@ -4,8 +4,6 @@ It is level-triggered: a change only marks a run, whose plan is then made from t
 to `reports`, so this loop is not on the path from a result to its run.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -4,8 +4,6 @@ Such a job has an annotation, and gets no input while it has it. If the attempt 
 annotation makes it that attempt's job. Otherwise it is deleted, and nothing of it reaches the run.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass

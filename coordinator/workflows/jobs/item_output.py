@@ -1,7 +1,5 @@
 """Reads the output of a batch's item, which has no job, from the node that runs it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from typing import Final
@@ -21,7 +19,7 @@ _NOT_RUNNING: Final = "the item does not run now; `cloudlessctl map` collects th
 
 async def output_of(
     backend: Backend, namespace: str, request: GetStepLogsRequest, *, token_id: int, attempt: int
-) -> AsyncGenerator[bytes | str, None]:
+) -> AsyncGenerator[bytes | str]:
     """Yields the output of an attempt from the node that has it, or a note for the user. Raises FailedPrecondition
     (FeatureMissing) or Unavailable."""
     for _ in range(_DELIVERY_ATTEMPTS):

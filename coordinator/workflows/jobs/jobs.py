@@ -1,7 +1,5 @@
 """Builds the job of an attempt. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import lru_cache, partial

@@ -1,7 +1,5 @@
 """Finds the log of an attempt: on its node while its job exists, and afterwards in the coordinators' table."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator
@@ -107,7 +105,7 @@ def _find(view: View, request: step_job_pb2.GetStepLogsRequest) -> _Attempt:
 
 async def _pieces(
     backend: Backend, attempt: _Attempt, request: step_job_pb2.GetStepLogsRequest
-) -> AsyncGenerator[bytes | str, None]:
+) -> AsyncGenerator[bytes | str]:
     """Yields a job's log from the table or from its node, and notes for the user about why it is missing."""
     told = ""
     while True:
@@ -195,7 +193,7 @@ async def _finished(
                 async for data in _from_node(backend, log.node_id, log.replica_id, attempt.namespace, request):
                     sent = True
                     yield data
-        except (NotFound, Unavailable):
+        except NotFound, Unavailable:
             if sent:
                 raise
         if sent:

@@ -1,10 +1,7 @@
 """Compares the attempts that a run wants with the jobs that it has. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.versions import schema_of_all
@@ -55,7 +52,7 @@ class Annotate:
     hints: dict[str, str]
 
 
-Action: TypeAlias = Create | Remove | GiveUp | SetClock | Annotate
+Action = Create | Remove | GiveUp | SetClock | Annotate
 
 
 def plan(state: State, namespace: str, live: tuple[Graph, Run] | None, names: Collection[str]) -> Iterator[Action]:

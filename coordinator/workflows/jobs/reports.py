@@ -1,7 +1,5 @@
 """Applies the reports of nodes about the attempts that they ran."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Turns a node's report on an attempt into an event of its run. Pure. A node is not trusted."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from cloudless.coordinator.core.state import State

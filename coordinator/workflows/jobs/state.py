@@ -1,7 +1,5 @@
 """Stores the end of each attempt's logs on the coordinators, so that it outlives the node and needs no bucket."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType

@@ -1,8 +1,6 @@
 """Tracks the copies of a step that may still succeed: its current attempt, and earlier ones that are suspended.
 Pure."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.jobs.jobs import name_of
 from cloudless.core.model import Replica, ReplicaPhase

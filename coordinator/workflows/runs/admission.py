@@ -4,8 +4,6 @@ fabric's live runs (`core.shares`). Pure.
 New runs stop at a smaller share than growth does, so that the runs which were admitted can finish.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from typing import Final, NamedTuple

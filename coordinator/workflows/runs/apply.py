@@ -1,7 +1,5 @@
 """Applies changes of runs. The proposer has decided everything; this only checks revisions and stores."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

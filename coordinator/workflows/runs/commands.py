@@ -1,7 +1,5 @@
 """Defines the log commands of workflow runs. Each class has the fields of its message in run_log.proto."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from typing import Annotated, Final

@@ -4,15 +4,13 @@ Namespaces take turns. A decision that needs more work than the event loop allow
 waits only for the other deferred decisions of its own namespace.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import random
 from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import structlog
 
@@ -28,7 +26,6 @@ from cloudless.errors import CloudlessError, Internal, ResourceExhausted
 from cloudless.workflow.engine.limits import COST_PER_ADVANCE
 
 log = structlog.get_logger(__name__)
-E = TypeVar("E", bound=BaseException)
 
 ACTOR: Final = "system/workflows"
 ENTRY_BYTES_MAX: Final = 512 * 2**10  # a larger transaction has an entry to itself
@@ -305,7 +302,7 @@ class Committer:
             operation.finish(Outcome(error=_slow_down("other requests keep changing this run"), written=True))
 
 
-def _without_frames(error: E) -> E:
+def _without_frames[E: BaseException](error: E) -> E:
     """Returns the error without its traceback and causes. Their frames would form a cycle with the outcome, and keep a
     whole state until the next full collection."""
     error.__cause__ = error.__context__ = None

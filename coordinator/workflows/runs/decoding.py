@@ -1,7 +1,5 @@
 """Decodes stored runs and graphs, and keeps the recently used ones."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from functools import lru_cache
 from typing import Final

@@ -4,8 +4,6 @@ The decision is abandoned with `Deferred`, the computation runs in a thread, and
 start. This time it finds in its `Memo` the results that it had got so far, and the new one.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -1,9 +1,6 @@
 """Carries out what runs ask of other runs. One transaction does an effect and removes it from the outbox."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TypeAlias
 
 from cloudless.coordinator.workflows.runs import starts
 from cloudless.coordinator.workflows.runs.transaction import Transaction
@@ -14,7 +11,7 @@ from cloudless.workflow.engine.model.run import CancelChild, NotifyParent, Publi
 from cloudless.workflow.engine.tokens import calls
 
 # Publishes a message of a run. It raises ResourceExhausted if the message must stay in the outbox for now.
-Publisher: TypeAlias = Callable[[Transaction, Run, PublishMessage], None]
+type Publisher = Callable[[Transaction, Run, PublishMessage], None]
 
 
 def deliver(transaction: Transaction, namespace: str, run_id: int, publish: Publisher) -> None:

@@ -1,13 +1,11 @@
 """Defines `RunEngine`, through which handlers and controllers read and change runs on any coordinator, leader or
 not."""
 
-from __future__ import annotations
-
 import random
 import weakref
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TypeVar, cast
+from typing import cast
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.backend import Backend
@@ -24,9 +22,6 @@ from cloudless.coordinator.workflows.runs.transaction import Observer, Outdated,
 from cloudless.errors import Internal
 from cloudless.workflow.engine.model import events
 from cloudless.workflow.engine.model.run import Run
-
-T = TypeVar("T")
-L = TypeVar("L")
 
 OBSERVERS: Sequence[Observer] = (previous.observe,)
 
@@ -61,7 +56,7 @@ class RunEngine:
         found = live_run(state, namespace, run_id)
         return None if found is None else (version_of(state, found), self.index.cache.decode(found))
 
-    async def transact(
+    async def transact[T](
         self, decide: Callable[[Transaction], T], *, namespace: str = "", linearizable: bool = True
     ) -> T:
         """Returns what `decide` returned once its changes are committed, and raises what it raised. If it changes
@@ -72,7 +67,7 @@ class RunEngine:
             outcome = await self.committer.commit(decide, namespace=namespace)
         return cast(T, outcome.result())
 
-    async def transact_on(
+    async def transact_on[L, T](
         self, lookup: Callable[[View], L], decide: Callable[[Transaction, L], T], *, namespace: str = ""
     ) -> T:
         """Runs `lookup` on the on-disk tables, and then commits a decision on its result as `transact` does. `decide`

@@ -1,12 +1,10 @@
 """Indexes the live runs. Each coordinator derives the index from its state; nothing here is replicated."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections import OrderedDict
 from collections.abc import Callable, Collection, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
@@ -38,9 +36,9 @@ PHASE: Final = "phase"  # namespace, workflow, phase: runs, with token 0
 OUTBOX: Final = "outbox"  # runs that have effects, with token 0
 PAUSED: Final = "paused"  # runs that used up their turn, with token 0
 
-Bucket: TypeAlias = tuple[str, ...]
-Member: TypeAlias = tuple[str, int, int]  # namespace, run, token
-Entry: TypeAlias = tuple[Bucket, int]  # with the token
+type Bucket = tuple[str, ...]
+type Member = tuple[str, int, int]  # namespace, run, token
+type Entry = tuple[Bucket, int]  # with the token
 
 SIGNAL: Final = "\0"  # the correlation key of signals, which no message can have
 
@@ -109,7 +107,7 @@ class RunIndex:
                 await self.settle()
                 try:
                     await self._watch.wait()
-                except (Compacted, WatchLagged):
+                except Compacted, WatchLagged:
                     self._watch_again()
         finally:
             self._watch.close()
@@ -121,7 +119,7 @@ class RunIndex:
             try:
                 while (batch := self._watch.ready()) is not None:
                     self._mark(batch)
-            except (Compacted, WatchLagged):
+            except Compacted, WatchLagged:
                 self._watch_again()
             state = self._seen = self._store.snapshot.state
             updates = 0

@@ -1,7 +1,5 @@
 """Reads the inputs of a task that the run's state does not hold: large outputs, and the locations of files."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections import defaultdict

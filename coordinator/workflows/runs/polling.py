@@ -1,7 +1,5 @@
 """Leases tasks to workers that poll. A task that appears while a worker waits here is leased in the same entry."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections import Counter

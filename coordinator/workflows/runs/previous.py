@@ -1,7 +1,5 @@
 """Keeps the last good output of the steps that read `previous`, for the workflow's next runs."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Final
 

@@ -4,8 +4,6 @@ It is level-triggered: a run stays in the index until its work is committed, so 
 make it safe on a former leader too. Namespaces take turns, and each gets only its share of the work in flight.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import Counter

@@ -1,7 +1,5 @@
 """Starts runs. Every cause goes through `start`."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

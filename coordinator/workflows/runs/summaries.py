@@ -1,7 +1,5 @@
 """Derives what a change of a run shows outside the run: its row in lists, and the fabric's events."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Final

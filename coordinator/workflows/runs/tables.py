@@ -1,7 +1,5 @@
 """Defines the on-disk tables of workflow runs."""
 
-from __future__ import annotations
-
 import dataclasses
 from operator import attrgetter
 from typing import Final

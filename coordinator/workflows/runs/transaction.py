@@ -4,8 +4,6 @@ A transaction is applied only if the runs that it changed and the records that i
 transactions of one batch see each other's changes, and one that does is applied only if the earlier one was.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 import random
@@ -14,7 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, TypeAlias, TypeVar, cast
+from typing import Final, cast
 
 from cloudless.coordinator.access.core.quotas.limits import runs_limit
 from cloudless.coordinator.core.state import State
@@ -45,15 +43,13 @@ from cloudless.workflow.engine.model.run import Run
 from cloudless.workflow.engine.tokens.draft import Advanced
 from cloudless.workflow.engine.values import json_values
 
-T = TypeVar("T")
-
 GUARDS: Final = 4096
 UPGRADED_SCHEMA: Final = 17  # has independent items, large outputs and migration
 _ID_BLOCK: Final = 1000
 _OVERHEAD_BYTES: Final = 100  # of a change or a history record in an entry
 
 # Called after each `advance`, with the run as it was before. It may read and write records, and must not raise.
-Observer: TypeAlias = Callable[["Transaction", Graph, Run | None, Advanced], None]
+type Observer = Callable[["Transaction", Graph, Run | None, Advanced], None]
 
 
 class Outdated(Exception):
@@ -252,11 +248,11 @@ class Transaction:
         date_ms = 0 if event.origin.date_ms == self.now_ms else event.origin.date_ms
         return dataclasses.replace(event, origin=replace(event.origin, uid="", date_ms=date_ms))
 
-    def compute(self, function: Callable[..., T], *args: object) -> T:
+    def compute[T](self, function: Callable[..., T], *args: object) -> T:
         """Calls a pure function that reports its work to `allowance.spend`."""
         return self._computed((function, *args), lambda _now_ms: function(*args), 0)
 
-    def _computed(self, key: tuple[object, ...], work: Callable[[int], T], run_id: int) -> T:
+    def _computed[T](self, key: tuple[object, ...], work: Callable[[int], T], run_id: int) -> T:
         """Returns the result of `work`, from the memo or computed within the allowance. Raises Deferred if that is
         exceeded."""
         if self.allowance is None:

@@ -1,7 +1,5 @@
 """Stores the versions of workflows, for apply functions. A replaced version stays in memory until its last run ends."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.core.disk_table import PutRow
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.workflows.core.records import VERSIONS, WorkflowVersion, current_version

@@ -1,7 +1,5 @@
 """Counts the steps that need a worker, for autoscalers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from cloudless.coordinator.workflows.runs.engine import RunEngine

@@ -1,7 +1,5 @@
 """Keeps each built or imported image of a workflow on several nodes. Runs on the leader."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -144,7 +142,7 @@ class ImageKeeper(LeaderLoop):
         try:
             async with slots, asyncio.timeout(_ANSWER_S), await self._backend.hub.open_channel(node, order) as channel:
                 images = [frame.image async for frame in frames(channel) if frame.HasField("image")]
-        except (CloudlessError, TimeoutError):
+        except CloudlessError, TimeoutError:
             return None
         return {name for image in images for name in (image.digest, str(image_name(image.reference)))}
 

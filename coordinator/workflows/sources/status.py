@@ -1,7 +1,5 @@
 """Reports whether a workflow's import is stale, and where its images are."""
 
-from __future__ import annotations
-
 from cloudless.airflow_runtime import layout
 from cloudless.api.v1 import workflow_source_pb2 as pb
 from cloudless.coordinator.core.state import State

@@ -1,7 +1,5 @@
 """Keeps the one sorted index of the times at which triggers have work."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from typing import Final, NamedTuple

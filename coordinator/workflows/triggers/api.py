@@ -1,7 +1,5 @@
 """Implements TriggerService and LineageService."""
 
-from __future__ import annotations
-
 import bisect
 import heapq
 import itertools

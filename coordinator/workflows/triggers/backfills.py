@@ -1,7 +1,5 @@
 """Runs backfills: a cursor walks over past due times, and the transaction that starts a run also moves it."""
 
-from __future__ import annotations
-
 import dataclasses
 import itertools
 from collections.abc import Iterator, Mapping

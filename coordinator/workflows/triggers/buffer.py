@@ -1,11 +1,9 @@
 """Indexes buffered messages and receipts. Each coordinator derives the index from its state."""
 
-from __future__ import annotations
-
 import bisect
 from collections import Counter
 from collections.abc import Iterator
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.core.records import EngineRecord
@@ -13,8 +11,8 @@ from cloudless.coordinator.workflows.triggers import records
 from cloudless.coordinator.workflows.triggers.records import Envelope
 from cloudless.workflow.engine.values import json_values
 
-Topic: TypeAlias = tuple[str, str, str]  # namespace, name, correlation key
-_Order: TypeAlias = tuple[int, tuple[int, int], int]  # log index, position, number
+type Topic = tuple[str, str, str]  # namespace, name, correlation key
+type _Order = tuple[int, tuple[int, int], int]  # log index, position, number
 
 FABRIC: Final = "*"  # the key of the totals, beside those of the namespaces
 

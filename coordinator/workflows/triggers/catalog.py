@@ -1,11 +1,9 @@
 """Follows the engine's index: keeps the lookups of triggers, and puts on the agenda whatever a change concerns."""
 
-from __future__ import annotations
-
 import bisect
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
-from typing import Final, TypeVar
+from typing import Final
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
@@ -26,9 +24,6 @@ from cloudless.coordinator.workflows.triggers.agenda import CLEANUP, EXPIRY, FRE
 from cloudless.coordinator.workflows.triggers.buffer import FABRIC, Buffer
 from cloudless.coordinator.workflows.triggers.declarations import Declarations, declared
 from cloudless.workflow.engine.model.run import Phase
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 _OF_WORKFLOW: Final = (
     records.SCHEDULE,
@@ -288,7 +283,7 @@ class Catalog:
         return self._runs.get((namespace, run_id), ("", 0))[0]
 
 
-def _unlist(lists: dict[K, set[V]], keys: Iterable[K], member: V) -> None:
+def _unlist[K, V](lists: dict[K, set[V]], keys: Iterable[K], member: V) -> None:
     """Removes the member from the set at each key, and deletes the sets that become empty."""
     for key in keys:
         lists[key].discard(member)

@@ -6,8 +6,6 @@
 - A message starts only workflows that had the start event when it was published.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

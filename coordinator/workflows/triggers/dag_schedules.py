@@ -4,8 +4,6 @@ The cursor only follows the runs. A new workflow, a pause, an outage and `maxAct
 catchup, every due time after it then gets a run, and without catchup the latest one does.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,10 +1,8 @@
 """Finds the runs that due times already have. Schedules and backfills share one guard, so neither doubles a run."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
-from typing import Final, TypeAlias
+from typing import Final
 
 from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
@@ -13,7 +11,7 @@ from cloudless.workflow.engine.model.graph import Schedule
 from cloudless.workflow.engine.model.run import Phase
 from cloudless.workflow.engine.schedules import timetable
 
-Dates: TypeAlias = Mapping[int, set[Phase]]  # each date that was looked up, with the phases of its runs
+type Dates = Mapping[int, set[Phase]]  # each date that was looked up, with the phases of its runs
 _RUNS: Final = "SELECT phase FROM workflow_runs WHERE namespace = ?1 AND workflow = ?2 AND version >= ?3"
 _OF_DATE: Final = (
     f"{_RUNS} AND date_ms = ?4 AND cause IN ('schedule', 'backfill') "

@@ -1,7 +1,5 @@
 """Reports runs that are unfinished after their workflow's `due`. The runs themselves go on."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.workflows.core.records import WorkflowVersion, current_version, successor
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.coordinator.workflows.triggers.agenda import Subject

@@ -1,7 +1,5 @@
 """Collects what a graph declares about messages, timers and datasets, in the form that lookups need."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Pauses a workflow after `pauseAfterFailures` runs in a row have failed."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.workflows.core.records import successor

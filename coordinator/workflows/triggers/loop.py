@@ -4,8 +4,6 @@ It is level-triggered, like `RunScheduler`. Every decision checks the revisions 
 only lose.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import Final

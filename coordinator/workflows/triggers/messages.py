@@ -1,7 +1,5 @@
 """Publishes messages: once for each id, within the limits of the buffer, until their time to live ends."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from dataclasses import dataclass

@@ -1,8 +1,6 @@
 """Defines the metrics of triggers. Every coordinator reports the same gauges; each counts what it has committed
 itself."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Reports the health of automatically started workflows, whose failures would otherwise go unnoticed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Final

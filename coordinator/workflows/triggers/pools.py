@@ -6,8 +6,6 @@ size, so that of two leaders who saw the same free slot only one succeeds.
 A task with `maxActive` or `maxActiveJobs` waits here too, without a pool in the one that has no name.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Releases queued runs, oldest first, while their workflow has fewer running ones than `maxActiveRuns`."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.workflows.core.records import current_version
 from cloudless.coordinator.workflows.runs import previous
 from cloudless.coordinator.workflows.runs.decoding import graph_of

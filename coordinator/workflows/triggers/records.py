@@ -8,10 +8,8 @@
 Add fields with defaults. Any other change needs a new FORMAT, which each structured record begins with.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
-from typing import Annotated, Final, NamedTuple, TypeVar
+from typing import Annotated, Final, NamedTuple
 
 import msgspec
 
@@ -20,8 +18,6 @@ from cloudless.coordinator.workflows.core.records import EngineRecord, WorkflowV
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.core.since import Since
 from cloudless.workflow.engine.model.graph import Stored
-
-S = TypeVar("S", bound=Stored)
 
 FORMAT: Final = "1"
 
@@ -213,7 +209,7 @@ def encode(value: Stored) -> str:
     return FORMAT + msgspec.json.encode(value, order="deterministic").decode()
 
 
-def decode(data: str, type_: type[S]) -> S:
+def decode[S: Stored](data: str, type_: type[S]) -> S:
     if data[:1] != FORMAT:
         raise ValueError("an engine record has a format that this version does not know")
     return msgspec.json.decode(data[1:], type=type_)
@@ -235,7 +231,7 @@ class Records:
     def text(self, kind: str, item: str = "") -> str:
         return self._transaction.record(self._current.namespace, record_name(self._current, kind, item))
 
-    def get(self, type_: type[S], kind: str, item: str = "") -> S | None:
+    def get[S: Stored](self, type_: type[S], kind: str, item: str = "") -> S | None:
         data = self.text(kind, item)
         return decode(data, type_) if data else None
 

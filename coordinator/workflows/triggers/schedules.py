@@ -5,8 +5,6 @@ its note. Both check the record's revision, so a due time gets one run, whoever 
 `dag_schedules` chooses the due times.
 """
 
-from __future__ import annotations
-
 import itertools
 import zlib
 from collections.abc import Collection, Sequence

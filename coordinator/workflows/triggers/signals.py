@@ -5,8 +5,6 @@ A signal travels as a message with the key `SIGNAL`. It is buffered only if its 
 and `Broadcast` then says where to go on.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

@@ -1,8 +1,6 @@
 """Starts runs for timer start events. A timer counts from the version that brought it, and later versions keep its
 position. Firings that were missed without a leader become one; those of a pause are dropped."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.fabric_time import FAR_MS, ClockStability

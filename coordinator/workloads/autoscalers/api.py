@@ -1,7 +1,5 @@
 """Implements AutoscalerService."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import autoscaler_pb2

@@ -1,7 +1,5 @@
 """Runs the autoscalers on the leader: measures their workloads' replicas, decides, scales and records the status."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from typing import Final

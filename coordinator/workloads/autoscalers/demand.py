@@ -1,7 +1,5 @@
 """Measures the work that waits for workloads: requests at the ingress nodes, and steps in the workflow engine."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Collection, Mapping

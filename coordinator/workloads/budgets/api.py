@@ -1,7 +1,5 @@
 """Implements DisruptionBudgetService."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import disruptionbudget_pb2

@@ -1,7 +1,5 @@
 """Stores disruption budgets."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType

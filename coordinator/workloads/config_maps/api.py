@@ -1,7 +1,5 @@
 """Implements ConfigMapService."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

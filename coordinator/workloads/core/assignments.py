@@ -1,7 +1,5 @@
 """Builds a node's assignments: the replicas that it must run."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from cloudless.coordinator.access.core.policy import grants

@@ -1,7 +1,5 @@
 """Selects the config maps that go into assignments, and the nodes that a change concerns."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from cloudless.coordinator.core.state import State

@@ -4,8 +4,6 @@ The reconciler asks before it plans a stop. The state machine asks again, becaus
 budget may have been made on the same snapshot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

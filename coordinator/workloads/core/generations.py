@@ -1,7 +1,5 @@
 """Starts a workload's next generation, for the apply functions that replace its replicas."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Finds the devices that the replicas of a node hold."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

@@ -4,8 +4,6 @@ The digests are outside the template, so recording one replaces no replica. An a
 Otherwise the first node that starts a container reports the digest that it resolved.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from cloudless.coordinator.core.state import State

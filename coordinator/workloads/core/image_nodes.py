@@ -1,7 +1,5 @@
 """Selects the nodes that resolve a tag for an app, and those that pull its image ahead of a rollout."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

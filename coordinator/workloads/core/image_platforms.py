@@ -4,8 +4,6 @@ A node decides for its own platform, with its own mirrors, credentials and impor
 fleet, nodes are asked before a new workload is placed, because that binds its volumes. Otherwise a failed pull tells.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

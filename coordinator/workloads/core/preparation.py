@@ -4,8 +4,6 @@ While a workload has a `Preparation`, the reconciler starts no replica of its ne
 one running. `apps.updates.preparing` takes the steps, and ends it.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from cloudless.coordinator.core import versions

@@ -5,8 +5,6 @@ old one counts as leaving its node, and stops once enough others are available. 
 the old one stays where it is.
 """
 
-from __future__ import annotations
-
 from cloudless.coordinator.core.commands import PlannedReplica
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import ReplicaPhase, WorkloadRecord

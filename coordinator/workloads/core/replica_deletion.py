@@ -1,7 +1,5 @@
 """Turns a user's request to delete a replica into a plan. Its workload then replaces the replica as after any stop."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.commands import ApplyPlan, PlannedStop

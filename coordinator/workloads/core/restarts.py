@@ -1,7 +1,5 @@
 """Refuses a restart that would stop a workload that works, if it is known not to start again. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 from cloudless.coordinator.core.failing import failing_reason

@@ -5,8 +5,6 @@ job's newest run has succeeded or a cron waits for its next run. After a failed 
 is Degraded. A job whose replica keeps failing is Degraded too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from cloudless.coordinator.core import failing

@@ -1,7 +1,5 @@
 """Finds why a workload could not start, from the stored state alone, and the nodes that need its images."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from functools import partial
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ Nearly all replicas of a large workload run where they should. A `SteadyIndex` c
 state's chains of changes (`state.Touched`). It is a cache: each answer equals that of a scan of all replicas.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator

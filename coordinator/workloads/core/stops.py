@@ -6,8 +6,6 @@ of its reasons is lifted. A start creates no generation, except to run a finishe
 Sleep is the weakest reason: any other stop replaces it, and any start lifts it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

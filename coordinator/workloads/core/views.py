@@ -1,7 +1,5 @@
 """Builds the views that users read: stored resources with their derived status."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from cloudless.coordinator.core import failing

@@ -1,7 +1,5 @@
 """Decides which workloads wake together, and what nodes are told about the sleep of a service."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

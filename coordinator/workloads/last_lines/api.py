@@ -1,7 +1,5 @@
 """Implements LastLinesService. Each write also deletes expired rows, so the table needs no loop of its own."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Sequence
 from typing import Final
 

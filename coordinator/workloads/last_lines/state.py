@@ -1,7 +1,5 @@
 """Defines the table of last lines, and the command that writes it."""
 
-from __future__ import annotations
-
 import dataclasses
 from operator import attrgetter
 from typing import Final

@@ -1,7 +1,5 @@
 """Implements SleepService."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import defaultdict

@@ -4,8 +4,6 @@ The leader asks a group's nodes how long it has been idle. Then it closes the gr
 connections, and asks again. So a connection is either seen by the second question, or held, which wakes the group.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Answers the sleep loop's questions in a real coordinator."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from typing import Final

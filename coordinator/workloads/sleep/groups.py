@@ -1,7 +1,5 @@
 """Finds the workloads that sleep together, and what keeps them awake. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Applies changes of the sleep phase."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType

@@ -1,7 +1,5 @@
 """Implements `app`, which manages the revisions, updates and sources of apps."""
 
-from __future__ import annotations
-
 from cloudless.ctl.cli.tree import group
 from cloudless.ctl.commands import describe, get
 from cloudless.ctl.commands.app import apply, export, follow, restore, revisions, sync

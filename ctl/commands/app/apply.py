@@ -1,7 +1,5 @@
 """Implements `app apply` and `app delete`, for apps from manifests or a Helm chart."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

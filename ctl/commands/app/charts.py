@@ -1,7 +1,5 @@
 """Renders a Helm chart with the user's own `helm`."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -4,8 +4,6 @@ The user's files stay as they are. A `compose.yaml` above them includes them, wi
 and an override for the mounts that lie elsewhere in the export.
 """
 
-from __future__ import annotations
-
 import base64
 import posixpath
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Implements `app export`, which writes the source, the resources and the data of a revision to a directory."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Mapping, Sequence

@@ -3,8 +3,6 @@
 Archives keep the owners of files, which an ordinary user could not set. The engine restores them.
 """
 
-from __future__ import annotations
-
 import shlex
 import tarfile
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Implements `app follow` and `app unfollow`, which deploy an app from a git repository."""
 
-from __future__ import annotations
-
 import secrets
 from contextlib import suppress
 from typing import Annotated, Any, Final

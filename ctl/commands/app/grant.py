@@ -1,7 +1,5 @@
 """Implements `app grant` and `app revoke`: an app's access to a node's devices, paths and privileges."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Annotated, Any, Final
 

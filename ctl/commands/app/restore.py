@@ -1,7 +1,5 @@
 """Implements `app restore-points` and `app restore`."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import typer

@@ -1,7 +1,5 @@
 """Implements `app history`, `app diff` and `app rollback`."""
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Iterator
 from typing import Annotated, Any

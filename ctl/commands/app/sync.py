@@ -1,7 +1,5 @@
 """Implements `app sync` and `app approve`."""
 
-from __future__ import annotations
-
 import time
 from functools import partial
 from typing import Annotated, Final

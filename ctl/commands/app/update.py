@@ -1,7 +1,5 @@
 """Implements `app update`, `app update-policy`, and the undo behind `app rollback --restore-data`."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final
 
 import typer

@@ -1,7 +1,5 @@
 """Manages the ingress at which a git server reaches an app's webhook."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Implements `audit list`, `verify`, `export` and `reset`."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 import sys

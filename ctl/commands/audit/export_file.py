@@ -1,12 +1,10 @@
 """Defines the export format, in JSON lines: a header, the checkpoints (newest last), then the records in order."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from collections.abc import Iterator
 from functools import cache
-from typing import Any, BinaryIO, Final, TypeAlias
+from typing import Any, BinaryIO, Final
 
 from cloudless.core.access.audit import AuditCheckpoint, AuditRecord
 from cloudless.core.quick import quick_frozen
@@ -25,7 +23,7 @@ class Header:
     coordinator: str = ""
 
 
-Item: TypeAlias = Header | AuditCheckpoint | AuditRecord
+type Item = Header | AuditCheckpoint | AuditRecord
 
 _TYPES: Final[dict[str, Any]] = {"header": Header, "checkpoint": AuditCheckpoint, "record": AuditRecord}
 _NAMES: Final = {cls: name for name, cls in _TYPES.items()}

@@ -1,7 +1,5 @@
 """Checks an audit log against a trust bundle, in one pass. Memory grows only with the number of checkpoints."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -95,7 +93,7 @@ def _signer(verifier: Verifier, checkpoint: AuditCheckpoint) -> str:
     try:
         chain = x509.load_pem_x509_certificates(checkpoint.certificates.encode())
         signature = base64.b64decode(checkpoint.signature, validate=True)
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         raise Unauthenticated("its signature or certificates are malformed", reason="SignatureInvalid") from None
     made = Signature(signature, tuple(cert.public_bytes(Encoding.DER) for cert in chain))
     return verifier.verify(CHECKPOINT_CONTEXT, checkpoint.signed, made, kind=COORDINATOR, at_ms=checkpoint.time_ms).name

@@ -1,7 +1,5 @@
 """Defines `backup`, which protects data, inspects its copies and restores it. Each subcommand has a module."""
 
-from __future__ import annotations
-
 from cloudless.ctl.cli.tree import group
 from cloudless.ctl.commands.backup import (
     defaults,

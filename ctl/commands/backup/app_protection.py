@@ -1,7 +1,5 @@
 """Gives a restored app the protection and the placement rules of its original, and says what it lacks."""
 
-from __future__ import annotations
-
 import contextlib
 
 from cloudless.api import rpc

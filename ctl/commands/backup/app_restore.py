@@ -1,7 +1,5 @@
 """Restores an app from an external bucket: its secrets, its data, and then its revision. It can be repeated."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Sequence
 from dataclasses import KW_ONLY, dataclass, field

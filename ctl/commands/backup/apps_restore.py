@@ -1,7 +1,5 @@
 """Implements `backup restore-data` of one app, several or all. The failure of one does not stop the others."""
 
-from __future__ import annotations
-
 import contextlib
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence

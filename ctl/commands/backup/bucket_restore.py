@@ -1,7 +1,5 @@
 """Restores the snapshot of a bucket through an S3 gateway. A label on the bucket lets an interrupted run continue."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json
@@ -43,7 +41,7 @@ def restore(app: App, stored: Stored, name: str, *, gateway: str) -> int:
     listed = object_list.read(stored.repository, root)
     try:
         saved = json_format.Parse(root.notes[object_list.SETTINGS], bucket_pb2.BucketSpec(), ignore_unknown_fields=True)
-    except (KeyError, ValueError, json_format.ParseError):
+    except KeyError, ValueError, json_format.ParseError:
         raise damaged("it lacks the bucket's settings") from None
     _prepare(app, name, saved, stored.id)
     try:

@@ -1,7 +1,5 @@
 """Implements `backup defaults`, which shows, turns on or turns off the fabric's default protection."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """Defines the arguments that name an external bucket, and finds the snapshots in it."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from dataclasses import replace

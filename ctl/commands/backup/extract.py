@@ -1,7 +1,5 @@
 """Implements `backup restore-files`, which writes a snapshot's files to a local directory."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

@@ -3,8 +3,6 @@
 The fabric's state tells what is left to do, so every step can be repeated. Nothing here changes the external bucket.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Implements `backup files`, which lists a directory of an external snapshot."""
 
-from __future__ import annotations
-
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options

@@ -1,7 +1,5 @@
 """Brings built and imported images back from their off-site copies."""
 
-from __future__ import annotations
-
 import contextlib
 import tempfile
 from collections.abc import Sequence

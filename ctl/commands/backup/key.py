@@ -1,8 +1,6 @@
 """Implements `backup key`, which creates or replaces the recovery key. The key is generated here, and never sent
 anywhere."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping
 from typing import Annotated
@@ -79,7 +77,7 @@ def print_and_register(app: App, format: str, result: Mapping[str, object], *lin
     request = pb.PutRecoveryKeyRequest(key=to_proto(new.sealing, pb.SealingKey), replaces=replaces)
     try:
         rpc.PutRecoveryKey(app.client, request)
-    except (CloudlessError, KeyboardInterrupt):
+    except CloudlessError, KeyboardInterrupt:
         app.note("warning: the fabric has not confirmed this key; keep any earlier key, and run `backup key` again")
         raise
     app.note("# this is the recovery key; store it outside the fabric now, because it is not shown again")

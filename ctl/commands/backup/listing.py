@@ -1,7 +1,5 @@
 """Implements `backup list`, which lists the snapshots in an external bucket."""
 
-from __future__ import annotations
-
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command

@@ -1,7 +1,5 @@
 """Implements `backup restore-fabric`, which prepares a new coordinator from a recovery copy or a backup file."""
 
-from __future__ import annotations
-
 import getpass
 import sys
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Defines the sources of a recovery copy for `backup restore-fabric`: nodes, a bucket, or a node's directory."""
 
-from __future__ import annotations
-
 import re
 import socket
 from collections.abc import Iterable, Iterator, Sequence
@@ -50,7 +48,7 @@ def is_backup_file(source: str) -> bool:
     # A misspelt or damaged backup: its error is of more use than a prompt for the recovery key.
     try:
         return "/" in source or not socket.getaddrinfo(source, None)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return True
 
 

@@ -1,7 +1,5 @@
 """Implements `backup restore-data`, which restores apps, a volume or a bucket from an external bucket."""
 
-from __future__ import annotations
-
 import shlex
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Implements `backup schedule`, which sets the snapshot schedule of a namespace, an app or a volume."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from typing import Annotated, Any, Final

@@ -1,7 +1,5 @@
 """Implements `backup status`, which prints the coordinator's report on copies and losses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import zip_longest
 from typing import Annotated

@@ -1,7 +1,5 @@
 """Implements `backup target`, which sets, shows or removes the fabric's off-site target."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from typing import Annotated, Final, Literal, NamedTuple

@@ -1,7 +1,5 @@
 """Finds the control plane's copy at an off-site target, and prepares a new coordinator from it."""
 
-from __future__ import annotations
-
 import contextlib
 import posixpath
 import tempfile

@@ -1,7 +1,5 @@
 """Implements `backup verify`, which checks that the snapshots in an external bucket can be restored."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import itertools

@@ -1,7 +1,5 @@
 """Restores a volume from an external bucket: imports the snapshot's record, and clones it or restores it in place."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 from dataclasses import KW_ONLY, dataclass

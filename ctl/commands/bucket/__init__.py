@@ -1,7 +1,5 @@
 """Defines `bucket`, which creates buckets, issues access keys, and lists, copies and removes objects."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Implements `bucket credentials`, `bucket keys` and `bucket revoke`."""
 
-from __future__ import annotations
-
 import hashlib
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Implements `bucket cp`, which copies files and objects."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

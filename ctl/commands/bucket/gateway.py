@@ -1,7 +1,5 @@
 """Gets an access key, and finds an S3 gateway that answers."""
 
-from __future__ import annotations
-
 import ssl
 import time
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ A download is written under a temporary name and renamed when it is complete. Ke
 directory, no key and no symbolic link leads out of it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os
@@ -13,7 +11,7 @@ import re
 import secrets
 import stat
 from collections.abc import Callable, Iterator
-from typing import BinaryIO, Final, NamedTuple, TypeAlias
+from typing import BinaryIO, Final, NamedTuple
 
 from cloudless.host import portable
 
@@ -23,7 +21,7 @@ _NOT_ON_WINDOWS: Final = re.compile(
     r'.*[\\:*?"<>|\x00-\x1f].*|.*[. ]|(con|prn|aux|nul|conin\$|conout\$|(com|lpt)[0-9¹²³]) *(\..*)?', re.I | re.S
 )
 
-Directory: TypeAlias = int | str  # a descriptor; on Windows a path
+type Directory = int | str  # a descriptor; on Windows a path
 
 
 class Target(NamedTuple):

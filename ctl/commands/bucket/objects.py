@@ -1,7 +1,5 @@
 """Implements `bucket ls` and `bucket rm`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Annotated, Any
 

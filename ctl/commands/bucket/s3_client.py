@@ -1,7 +1,5 @@
 """Provides the boto3 client of `ls`, `cp` and `rm`. It reads nothing from `~/.aws`, and looks for no credentials."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterable, Iterator

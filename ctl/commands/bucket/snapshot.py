@@ -1,7 +1,5 @@
 """Implements `bucket snapshot`, which copies a bucket to its external destination."""
 
-from __future__ import annotations
-
 import functools
 from typing import Annotated
 

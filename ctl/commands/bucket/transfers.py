@@ -1,7 +1,5 @@
 """Runs the transfers of `bucket cp` several at a time, and shows their progress. Imports s3transfer."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections import deque

@@ -8,8 +8,6 @@ started     waits until services have started
 The other modules have the commands.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import typer

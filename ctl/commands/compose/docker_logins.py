@@ -1,7 +1,5 @@
 """Reads the logins that `docker login` and `podman login` keep on this machine, in files or in credential helpers."""
 
-from __future__ import annotations
-
 import codecs
 import json
 import re
@@ -98,7 +96,7 @@ def _read_config(file: Path) -> dict[str, object]:
     try:
         with file.open("rb") as opened:
             data = opened.read(CONFIG_BYTES_MAX + 1)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return {}
     except OSError as error:
         raise _unreadable(f"cannot read {file}: {error.strerror}") from None
@@ -111,7 +109,7 @@ def _parse_json_object(data: bytes) -> dict[str, object] | None:
     """Returns the decoded JSON object, or None if the data is too large, invalid or no object."""
     try:
         found = json.loads(data) if len(data) <= CONFIG_BYTES_MAX else None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return found if isinstance(found, dict) else None
 

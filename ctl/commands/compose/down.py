@@ -1,7 +1,5 @@
 """Implements `compose down`, which removes a project's services. Its app keeps its settings and revisions."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress

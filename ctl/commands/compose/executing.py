@@ -1,7 +1,5 @@
 """Implements `compose exec`, and defines the flags that it shares with `compose run`."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from typing import Annotated

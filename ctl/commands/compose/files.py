@@ -1,7 +1,5 @@
 """Implements `compose config` and `compose cp`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated, Literal
 

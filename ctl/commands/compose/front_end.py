@@ -1,10 +1,8 @@
 """Builds, uploads, asks and prints for a deployment from the CLI. `cloudless.deploy.sequence` has the order."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from cloudless.ctl.app import App
 from cloudless.deploy import sequence
@@ -15,7 +13,6 @@ if TYPE_CHECKING:
     from cloudless.core.translated.compose_settings import ComposeSettings
     from cloudless.manifest import Parsed
 
-T = TypeVar("T")
 
 NO_INGRESS_NODE: Final = (
     "warning: no node is labelled for ingress, so no host answers; "
@@ -68,7 +65,7 @@ class Terminal(sequence.FrontEnd):
         """Returns the names of the volumes that mirror a local directory."""
         return [upload.volume for upload in read.uploads if upload.is_mirrored]
 
-    def awaiting_images(self, write: Callable[[], T]) -> T:
+    def awaiting_images[T](self, write: Callable[[], T]) -> T:
         """Calls `write` and returns its result, waiting for image pulls up to the timeout."""
         from cloudless.ctl.output import pull_wait
 

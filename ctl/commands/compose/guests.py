@@ -1,8 +1,6 @@
 """Handles guests, the services with `network_mode: service:HOST`. Each is a container in the replicas of its host: it
 can stop alone, and it cannot run without the host."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from typing import Final

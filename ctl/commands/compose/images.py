@@ -1,7 +1,5 @@
 """Implements `compose pull` and `compose build`, which bring images to the nodes and restart nothing."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Annotated
 

@@ -1,8 +1,6 @@
 """Implements `compose ps` and `compose ls`, which list replicas and projects with Docker Compose's columns and JSON
 keys."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterator, Sequence

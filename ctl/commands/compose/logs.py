@@ -1,7 +1,5 @@
 """Implements `compose logs`, which prints the logs of services and follows them across replicas."""
 
-from __future__ import annotations
-
 import queue
 import re
 import sys

@@ -1,7 +1,5 @@
 """Lets `compose up` say each fact once: when it is new, and not again with every later deployment."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection
 from functools import cached_property

@@ -4,8 +4,6 @@ A container has no attachable streams. So in the foreground the job's container 
 in it. The job has a deadline that the CLI extends, so it ends and is deleted if the CLI dies.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress

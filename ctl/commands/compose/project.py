@@ -1,7 +1,5 @@
 """Finds the Compose project that a command line refers to: its files, its name and its deployed services."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property

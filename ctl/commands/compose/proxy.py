@@ -1,7 +1,5 @@
 """Handles the project's reverse proxy in `compose` commands. It has no replica: its ProxyConfig stands for it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Offers the user's registry logins to a Compose project. None leaves this machine without a flag or a yes."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from cloudless.core.rules.image import qualified_name

@@ -1,7 +1,5 @@
 """Implements `compose run`, which runs one command in a copy of a service."""
 
-from __future__ import annotations
-
 import secrets
 import shlex
 import time

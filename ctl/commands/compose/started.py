@@ -1,7 +1,5 @@
 """Waits until the services of a project have started, as `docker compose up -d` does, or reports why one cannot."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final

@@ -1,7 +1,5 @@
 """Implements `compose stop`, `start`, `restart` and `kill`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Annotated, Any, Final
 

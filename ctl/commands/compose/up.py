@@ -1,7 +1,5 @@
 """Implements `compose up`, which applies the project as an app, starts it, and follows its logs."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Collection, Sequence

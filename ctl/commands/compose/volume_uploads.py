@@ -1,8 +1,6 @@
 """Fills the volumes of a Compose project from this machine before its workloads are applied: imports data once, and
 sends the changes of other directories each time. `apply` and `compose up` both call `upload_all`."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Packs and unpacks local files on Windows, which has no directory descriptors. Links are left out."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import stat

@@ -1,7 +1,5 @@
 """Defines the `cp` command and its arguments."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """Implements `cp` from a snapshot, to this machine or into a volume."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterator
 

@@ -1,7 +1,5 @@
 """Implements the local side of `cp`: packs and unpacks the tar archive, and streams it in chunks over one call."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import queue
@@ -180,7 +178,7 @@ def is_empty(app: App, namespace: str, volume: str) -> bool:
     raise Unavailable("the copy ended without a result", reason="CopyInterrupted")
 
 
-def _answers(app: App, start: control_pb2.CopyStart) -> Generator[control_pb2.CopyResponse, None, None]:
+def _answers(app: App, start: control_pb2.CopyStart) -> Generator[control_pb2.CopyResponse]:
     """Yields the responses to a download, without acknowledging them."""
     outgoing: queue.SimpleQueue[Any] = queue.SimpleQueue()
     outgoing.put(control_pb2.CopyRequest(start=start))

@@ -1,7 +1,5 @@
 """Defines what all screens share: the key bindings that act on the selected resource, and the outage banner."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from textual.binding import Binding, BindingType

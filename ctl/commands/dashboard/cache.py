@@ -1,7 +1,5 @@
 """Caches the latest state of each resource for the dashboard, and whether the coordinators are reachable."""
 
-from __future__ import annotations
-
 import threading
 from collections import defaultdict
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Selects the columns that fit the terminal and computes their widths."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final

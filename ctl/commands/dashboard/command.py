@@ -1,7 +1,5 @@
 """Defines the `dashboard` command, which starts the terminal UI."""
 
-from __future__ import annotations
-
 import sys
 from typing import Annotated, Final
 

@@ -1,7 +1,5 @@
 """Defines the detail screen of one resource: a list of its replicas and a description of its state."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from textual.app import ComposeResult

@@ -1,7 +1,5 @@
 """Fetches the text of the detail screen. It calls the coordinator, so it runs on worker threads."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """Defines the modal dialogs: confirmations, prompts and help."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from textual.app import ComposeResult

@@ -5,8 +5,6 @@ fabric or an outage, so only the pulse, a small read that the leader must confir
 shown, the pulse lists them in full, because watches do not report resource usage.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from typing import Final
@@ -146,7 +144,7 @@ class _Watch:
             self._failures += 1
             try:
                 self._follow()
-            except (Compacted, WatchLagged):
+            except Compacted, WatchLagged:
                 self._revision = 0
             except PermissionDenied as error:
                 self._cache.refuse(self._resource, error)

@@ -1,7 +1,5 @@
 """Defines a table widget for any number of rows. It repaints only the visible rows that changed."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, ClassVar
 

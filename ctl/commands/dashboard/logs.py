@@ -1,7 +1,5 @@
 """Defines the screen that streams replica logs."""
 
-from __future__ import annotations
-
 import re
 import threading
 from collections import deque

@@ -1,7 +1,5 @@
 """Defines the overview screen, which lists nodes, workloads, replicas or events."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from textual.app import ComposeResult

@@ -1,11 +1,9 @@
 """Defines the Textual application: its screens, refresh timer and background threads."""
 
-from __future__ import annotations
-
 import queue
 import threading
 from collections.abc import Callable
-from typing import Any, ClassVar, Final, TypeVar
+from typing import Any, ClassVar, Final
 
 from textual.app import App as Terminal
 from textual.binding import Binding, BindingType
@@ -21,7 +19,6 @@ TICK_S: Final = 0.25
 TICK_SHARE: Final = 10  # with much to show, ticks take at most about 1/10 of the time
 REST_MS_MAX: Final = 1_000
 
-T = TypeVar("T")
 
 HELP: Final = """\
 Lists
@@ -101,7 +98,7 @@ class Dashboard(Terminal[None]):
         ended_ms = self.ctl.clock.monotonic_ms()
         self._rests_until_ms = ended_ms + min((ended_ms - began_ms) * TICK_SHARE, REST_MS_MAX)
 
-    def background(self, work: Callable[[], T], then: Callable[[T], None]) -> None:
+    def background[T](self, work: Callable[[], T], then: Callable[[T], None]) -> None:
         """Runs `work` in a daemon thread, then calls `then` with its result on the UI thread."""
 
         def run() -> None:

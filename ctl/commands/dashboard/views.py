@@ -1,7 +1,5 @@
 """Defines each dashboard list: its columns, sort order and health criteria."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final

@@ -1,7 +1,5 @@
 """Fits text to a width: prose is wrapped, and tables scroll horizontally."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`doctor` checks the whole fabric and suggests fixes. `cluster doctor` checks only the coordinators, one by one."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ Such a route has no `spec.proxy`, so no ProxyConfig applies to it, and an upgrad
 source, which this release translates again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
@@ -69,7 +67,7 @@ def _translated(app: App, namespace: str, name: str) -> Parsed | str:
         parsed = parse(app_source.sources_of(revision, local), namespace=namespace, workstation=local)
     except CloudlessError as error:
         return error.message
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return "its recorded files cannot be read"
     return f"this release says of its files: {parsed.problems[0].message}" if parsed.problems else parsed
 

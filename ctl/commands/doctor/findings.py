@@ -1,7 +1,5 @@
 """Shows the problems of a fabric as `doctor` findings, with an `ok` line for each subject that has none."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final

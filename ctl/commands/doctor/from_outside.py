@@ -1,7 +1,5 @@
 """Tries the fabric's public ports from this computer. Only that shows a provider's firewall or a router."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -32,7 +30,7 @@ def _state(address: str) -> str:
         socket.create_connection((host.strip("[]"), int(port)), timeout=TIMEOUT_S).close()
     except ConnectionRefusedError:
         return REFUSED
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return FILTERED
     return OPEN
 

@@ -1,7 +1,5 @@
 """Reports the releases that devices need, and whose files the fabric has lost with its coordinator."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """Tells which dedicated nodes start their apps after a reboot without a coordinator."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """Recommends a second factor where the console is published, and a password alone gives a role."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from cloudless.api import rpc

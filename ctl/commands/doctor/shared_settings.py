@@ -1,7 +1,5 @@
 """Checks the settings that every coordinator must have alike. A new or recovered one starts with the defaults."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from ipaddress import IPv4Network

@@ -3,8 +3,6 @@
 The image is the one that each agent assembles itself, so no registry is needed. The container serves a random word.
 """
 
-from __future__ import annotations
-
 import hashlib
 import http.client
 import secrets
@@ -12,7 +10,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, problem_pb2
@@ -55,7 +53,6 @@ class Server(http.server.ThreadingHTTPServer):
     server_bind = http.server.socketserver.TCPServer.server_bind
 Server(("", 8080), Word).serve_forever()
 """
-T = TypeVar("T")
 
 
 def run(app: App, node_id: str, *, needs_ingress: bool = False) -> list[Diagnosis]:
@@ -268,7 +265,7 @@ class _Trial:
         remedy = "remove the forwarding rule that takes this port, in the router or on the machine (Docker, k3s)"
         return Diagnosis(misdirected, "ingress", text, remedy)
 
-    def _until(self, read: Callable[[], T], is_final: Callable[[T], bool], timeout_ms: int) -> T:
+    def _until[T](self, read: Callable[[], T], is_final: Callable[[T], bool], timeout_ms: int) -> T:
         """Polls `read` until its result is final or the timeout passes, and returns the last result."""
         end_ms = self._app.clock.monotonic_ms() + timeout_ms
         with Progress(self._app) as progress:

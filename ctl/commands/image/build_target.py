@@ -1,7 +1,5 @@
 """Chooses the platform that an image is built for: that of the nodes that will run it."""
 
-from __future__ import annotations
-
 import platform as host
 from collections import Counter
 from collections.abc import Collection, Sequence

@@ -1,7 +1,5 @@
 """Runs the user's own docker, podman or buildah to build an image and save it as an archive."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

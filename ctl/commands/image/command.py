@@ -1,8 +1,6 @@
 """Implements `image import` and `image list`. Archives pass through the coordinator, so nodes need no open port or
 registry."""
 
-from __future__ import annotations
-
 import json
 from typing import Annotated, Any, Final
 

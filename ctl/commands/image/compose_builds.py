@@ -4,8 +4,6 @@ A built image is named by its digest under `BUILT_REGISTRY`. A new build therefo
 returns to the earlier build, and a node that was offline fetches the image from another node.
 """
 
-from __future__ import annotations
-
 import re
 import tempfile
 from dataclasses import replace

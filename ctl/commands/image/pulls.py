@@ -1,7 +1,5 @@
 """Implements `image pull`, `prefetch` and `prune`, which make nodes pull images or remove unused ones."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Sequence
 from typing import Annotated, Any, Final

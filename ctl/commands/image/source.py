@@ -4,8 +4,6 @@ Nodes receive the uncompressed bytes, so a small device spends no CPU on decompr
 accept them. Every failure is an InvalidArgument that names the input as the user typed it.
 """
 
-from __future__ import annotations
-
 import bz2
 import gzip
 import io
@@ -17,17 +15,13 @@ import tempfile
 import threading
 import zlib
 from collections.abc import Callable, Iterator
+from compression import zstd
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import IO, Final
 
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.errors import InvalidArgument
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 CHUNK_BYTES: Final = 512 * 1024
 SIZE_BYTES_MAX: Final = 64 * 2**30  # of the input, and of its content after decompression

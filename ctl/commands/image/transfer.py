@@ -1,7 +1,5 @@
 """Sends an image archive to nodes through the coordinator, and lists what they have."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final

@@ -1,7 +1,5 @@
 """Defines the commands `start` and `stop`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace

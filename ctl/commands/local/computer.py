@@ -1,7 +1,5 @@
 """Runs the installer and other scripts on this computer, as the user or as root."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator, Sequence
@@ -52,7 +50,7 @@ def leave_sudo(app: App) -> bool:
         return False
     try:
         user = pwd.getpwuid(int(app.environment.get("SUDO_UID", "0")))
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return True
     if user.pw_uid == 0:
         return True

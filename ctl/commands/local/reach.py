@@ -1,7 +1,5 @@
 """Names the ports that a fabric opens on this computer, and the firewall that keeps other devices from them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final

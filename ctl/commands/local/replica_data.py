@@ -4,8 +4,6 @@ A coordinator that hears of a stopping node ends that node's replicas. One that 
 nothing, so the replicas resume as after a reboot.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from typing import Final
 

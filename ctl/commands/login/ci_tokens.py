@@ -1,7 +1,5 @@
 """Gets the ID token of the CI job in which `cloudlessctl` runs."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import urllib.request

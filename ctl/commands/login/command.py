@@ -1,7 +1,5 @@
 """Defines the commands `login` and `logout`."""
 
-from __future__ import annotations
-
 import dataclasses
 import sys
 from typing import TYPE_CHECKING, Annotated

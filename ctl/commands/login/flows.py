@@ -1,7 +1,5 @@
 """Implements the client side of the login flows. Each returns the coordinator's `LoginResult`."""
 
-from __future__ import annotations
-
 import time
 import webbrowser
 from functools import partial
@@ -34,7 +32,7 @@ def by_device_code(app: App, context: Context) -> login_pb2.LoginResult:
         time.sleep(interval_ms / 1000)
         try:
             answer = _call(app, context, rpc.PollDeviceLogin, poll)
-        except (Unavailable, DeadlineExceeded, ResourceExhausted):
+        except Unavailable, DeadlineExceeded, ResourceExhausted:
             failures += 1
             if failures == _FAILURES_MAX:
                 raise

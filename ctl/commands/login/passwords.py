@@ -1,7 +1,5 @@
 """Reads passwords and codes from the terminal, or one for each line of standard input. No flag takes one."""
 
-from __future__ import annotations
-
 import sys
 
 from cloudless.ctl.arguments import usage

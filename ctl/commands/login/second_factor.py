@@ -1,22 +1,19 @@
 """Asks for the code of a second factor when a call needs one, and shows a new key and recovery codes."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from collections.abc import Callable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.login import passwords
 from cloudless.errors import CloudlessError
 from cloudless.identity import totp
 
-Response = TypeVar("Response")
 _RETRIES: Final = 2  # of a mistyped code, on a terminal
 
 
-def send(app: App, call: Callable[[Any], Response], request: Any, *, name: str) -> Response:
+def send[Response](app: App, call: Callable[[Any], Response], request: Any, *, name: str) -> Response:
     """Sends the request, and sends it again with the code or the new key that the coordinator asks for."""
     retries_left = _RETRIES if sys.stdin.isatty() else 0
     while True:

@@ -1,7 +1,5 @@
 """Builds a context without a credential from a fabric's address and its CA file or root hash."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import socket

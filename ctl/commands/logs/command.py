@@ -1,7 +1,5 @@
 """Implements `logs`, which prints the logs of one or more replicas."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 import time

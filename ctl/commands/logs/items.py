@@ -1,7 +1,5 @@
 """Lists the running items of a batch, and prints the output of one."""
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -4,8 +4,6 @@ Finite logs are merged exactly. Followed logs have no end to wait for, so lines 
 both cases the number of buffered lines is bounded.
 """
 
-from __future__ import annotations
-
 import heapq
 import queue
 import re

@@ -1,7 +1,5 @@
 """Resumes a log stream after an interruption, without repeating or losing lines."""
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from datetime import UTC, datetime

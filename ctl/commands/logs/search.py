@@ -1,7 +1,5 @@
 """Prints the lines of `ReadLogs`, which merges and filters the logs on the nodes and in the log archive."""
 
-from __future__ import annotations
-
 import json
 import sys
 import time

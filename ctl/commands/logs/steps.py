@@ -1,7 +1,5 @@
 """Prints the logs of the job steps of a workflow run."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 import threading

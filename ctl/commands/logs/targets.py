@@ -1,7 +1,5 @@
 """Turns the argument of `logs` into a `ReadLogs` request."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from cloudless.api.v1.replica_log_pb2 import ReadLogsRequest

@@ -1,7 +1,5 @@
 """Acts on the checks before and after an installation: shows their warnings, and stops at a problem."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from cloudless.ctl.app import App

@@ -1,7 +1,5 @@
 """Defines `machine init`, `machine add`, `machine move` and `machine remove`."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

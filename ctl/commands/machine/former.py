@@ -1,7 +1,5 @@
 """Keeps a coordinator that has moved away from this computer from being started again."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import time

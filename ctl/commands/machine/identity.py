@@ -1,7 +1,5 @@
 """Implements `machine add --new-identity`, which decides whether the machine must forget its node identity."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from cloudless.ctl.app import App

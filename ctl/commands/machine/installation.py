@@ -1,7 +1,5 @@
 """Chooses a release for a machine, copies it there, and runs its installer."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """Defines the directories that the installer uses: those of the system, or those of one user."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final

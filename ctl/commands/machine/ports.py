@@ -1,7 +1,5 @@
 """Names the closed ports of a machine, and the command that opens them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final
 

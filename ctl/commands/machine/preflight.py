@@ -1,7 +1,5 @@
 """Decides from a survey what a machine lacks for a role, and which settings suit it. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from ipaddress import IPv4Network

@@ -1,7 +1,5 @@
 """Names the published ports that a new node will open too, or keeps them closed there."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the laptops that a further coordinator would make part of the quorum."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -3,8 +3,6 @@
 The coordinators do the move themselves (`coordinator.cluster.move`). Every run starts from what they report.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Sequence
@@ -72,7 +70,7 @@ def run(app: App, target: Installation, *, name: str, advertise: Sequence[str], 
         with closing(app.client_at(old, timeout_ms=_CALL_MS * 3)) as client:
             try:
                 carried = rpc.GetMove(client, control_pb2.GetMoveRequest())
-            except (Unavailable, DeadlineExceeded):
+            except Unavailable, DeadlineExceeded:
                 if not own_id:  # otherwise it may have handed over just now
                     raise
             if carried is not None and (not carried.successor_id or carried.problem):

@@ -1,7 +1,5 @@
 """Implements `machine remove`, which takes a machine out of the fabric and uninstalls it. Each step can be repeated."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Makes a machine the first coordinator, another coordinator, or a node. Each step can be repeated."""
 
-from __future__ import annotations
-
 import itertools
 import socket
 import sys
@@ -347,7 +345,7 @@ def _resolved(host: str) -> set[str]:
     """Returns the IP addresses of the host name, or an empty set if it does not resolve."""
     try:
         return {str(info[4][0]) for info in socket.getaddrinfo(host, None)}
-    except (OSError, UnicodeError):  # only a jump host may know the name
+    except OSError, UnicodeError:  # only a jump host may know the name
         return set()
 
 

@@ -1,7 +1,5 @@
 """Adds settings to a machine's settings file, and keeps its comments and the values that its owner wrote."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ One connection stays open, and later commands share it. Its remote shell owns a 
 when the connection ends for any reason. Secrets travel only on standard input.
 """
 
-from __future__ import annotations
-
 import getpass
 import os
 import re

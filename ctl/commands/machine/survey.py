@@ -1,7 +1,5 @@
 """Reads what a machine is, and what is installed on it. Changes nothing, and transfers no key."""
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import ipaddress

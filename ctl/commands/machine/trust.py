@@ -1,8 +1,6 @@
 """Implements `machine trust`, which replaces the release key that machines have pinned. It needs root on each, because
 the fabric's API alone must not decide whose code a machine runs."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final

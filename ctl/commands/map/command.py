@@ -1,7 +1,5 @@
 """Defines the `map` command, which runs a command for each input, on all nodes."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 from collections.abc import Sequence

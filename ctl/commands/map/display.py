@@ -1,7 +1,5 @@
 """Shows the state of `map`: a progress bar on a terminal, an occasional line elsewhere, and a summary."""
 
-from __future__ import annotations
-
 import signal
 import sys
 from collections import deque

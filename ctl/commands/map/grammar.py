@@ -1,7 +1,5 @@
 """Reads the command line of `map`: its files, its command, and the sources after `:::` and `::::`."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Names the options and placeholders of GNU parallel that `map` lacks, with the nearest way. Pure."""
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Reads the inputs of `map` from its arguments, from files and from stdin."""
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os

@@ -1,7 +1,5 @@
 """Turns a command line of `map` into the inputs and the options of a batch."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os

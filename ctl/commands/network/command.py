@@ -1,7 +1,5 @@
 """Defines the `network` commands, which show and test connectivity between nodes."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import typer

@@ -1,7 +1,5 @@
 """Parses the target of `network ping`, and formats each reply and the summary."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 

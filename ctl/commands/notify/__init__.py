@@ -1,7 +1,5 @@
 """Defines `notify`, which manages the channels that the fabric sends its problems to."""
 
-from __future__ import annotations
-
 from cloudless.ctl.cli.tree import group
 from cloudless.ctl.commands.notify import alerts, channels
 

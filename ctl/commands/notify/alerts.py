@@ -1,7 +1,5 @@
 """Implements `notify status`, `silence` and `unsilence`."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

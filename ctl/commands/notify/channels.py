@@ -1,7 +1,5 @@
 """Implements `notify add`, `set`, `test`, `list` and `remove`. A channel's URL is a secret, and is never printed."""
 
-from __future__ import annotations
-
 import getpass
 import sys
 from collections.abc import Sequence

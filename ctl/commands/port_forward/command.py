@@ -1,7 +1,5 @@
 """Defines the `port-forward` command and parses its port arguments."""
 
-from __future__ import annotations
-
 import threading
 from typing import Annotated
 

@@ -5,8 +5,6 @@ control applies backpressure end to end. Nothing is read from the local client u
 until then the call can be retried on another coordinator or replica.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import threading

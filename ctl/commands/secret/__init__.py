@@ -1,8 +1,6 @@
 """Implements `secret`, which manages secrets and their master key. Values come from stdin or files, never from
 arguments."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Implements `secret token`, `tokens`, `revoke` and `get`, which manage access tokens and read values with them."""
 
-from __future__ import annotations
-
 import base64
 import sys
 from typing import Annotated, Final

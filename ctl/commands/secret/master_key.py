@@ -1,7 +1,5 @@
 """Implements `secret master-key`, `rotate-master-key` and `migrate-master-key`."""
 
-from __future__ import annotations
-
 import time
 from typing import Annotated, Final
 

@@ -1,7 +1,5 @@
 """Implements `secret update`, `secret history` and `secret rollback`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Annotated, Final

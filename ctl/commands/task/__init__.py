@@ -1,7 +1,5 @@
 """Defines `task`, which answers the forms and approvals of workflow runs."""
 
-from __future__ import annotations
-
 import json
 import sys
 from typing import Annotated, Any

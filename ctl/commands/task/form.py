@@ -1,7 +1,5 @@
 """Asks on a terminal for the fields that a form's JSON Schema names."""
 
-from __future__ import annotations
-
 import difflib
 import json
 import sys

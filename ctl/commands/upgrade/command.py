@@ -1,7 +1,5 @@
 """Defines the `upgrade` command."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from typing import Annotated, Any

@@ -1,7 +1,5 @@
 """Prints the plan, the progress and the result of an upgrade."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from typing import Any, Final
@@ -78,7 +76,7 @@ def follow(app: App, status: pb.UpgradeStatus, *, timeout_ms: int) -> pb.Upgrade
             time.sleep(_POLL_S)
             try:
                 status = read(app)
-            except (Unavailable, DeadlineExceeded):
+            except Unavailable, DeadlineExceeded:
                 activity = "waiting for a coordinator to respond"
                 continue
             if status is None or status.upgrade.release != release:

@@ -1,7 +1,5 @@
 """Builds a release that the fabric lacks for new devices, if this computer can build one that suits the fabric."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """Sends a release directory to the coordinators, and fetches one from them."""
 
-from __future__ import annotations
-
 import queue
 from collections.abc import Iterator, Sequence
 from pathlib import Path

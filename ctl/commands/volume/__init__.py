@@ -1,7 +1,5 @@
 """Defines `volume`, which creates, grows and deletes persistent volumes."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer
@@ -85,7 +83,7 @@ def create(
     document = VolumeManifest("", 0, Metadata(name, app.namespace, pairs(labels, "--label")), spec)
     try:
         STUB.put(app, document, expected_revision=0)
-    except (AlreadyExists, Conflict):
+    except AlreadyExists, Conflict:
         raise AlreadyExists(
             f"volume {name!r} already exists in namespace {app.namespace}",
             remedy=f"to grow it: cloudlessctl volume resize {name} SIZE",

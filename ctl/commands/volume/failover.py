@@ -1,7 +1,5 @@
 """Implements `volume failover` of one volume, or of all unavailable volumes of a node or an app."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """Implements `volume files`, which lists a directory of a snapshot."""
 
-from __future__ import annotations
-
 import stat
 from collections.abc import Sequence
 from typing import Annotated, Final

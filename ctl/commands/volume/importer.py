@@ -3,8 +3,6 @@
 To resume, the source is read again from its start, and what the node has is only compared.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Generator, Iterator
 from dataclasses import dataclass, replace
@@ -74,7 +72,7 @@ class Import:
                         raise FailedPrecondition(f"cannot read {self.source.name} twice", reason="ImportChanged")
                 step(self.target, pb.IMPORT_ACTION_FINISH, position=last.position, replace=self.may_replace)
                 return last
-        except (CloudlessError, KeyboardInterrupt):
+        except CloudlessError, KeyboardInterrupt:
             if self._has_begun:
                 cancel = f"cloudlessctl -n {self.target.namespace} volume import {name} --cancel"
                 app.note(f"note: no replica starts on volume/{name} until you repeat the command, or run: {cancel}")
@@ -103,7 +101,7 @@ class Import:
                 previous, last = segment.position, replace(segment, data=bytearray())
         return last if last is not None and last.number >= segments.number_of(reached or "") else None
 
-    def _segments(self) -> Generator[Segment, None, None]:
+    def _segments(self) -> Generator[Segment]:
         """Yields the source's archive cut into segments, and then warns about the entries left out."""
         report = Report()
         try:

@@ -1,7 +1,5 @@
 """Defines the `volume import` command and its arguments."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer

@@ -1,7 +1,5 @@
 """Reads the flags of `volume create` that name a directory, a share or a disk, and reports on the result."""
 
-from __future__ import annotations
-
 import re
 import time
 from typing import Final

@@ -1,7 +1,5 @@
 """Sends what has changed in a local directory of settings to its volume. The node decides what it may replace."""
 
-from __future__ import annotations
-
 import json
 import os
 import stat

@@ -1,7 +1,5 @@
 """Reports a restore that could not read every file, or whose copy was damaged."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

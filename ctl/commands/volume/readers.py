@@ -1,7 +1,5 @@
 """Runs the user's own docker and sudo, to find and read data that the user cannot read directly."""
 
-from __future__ import annotations
-
 import contextlib
 import csv
 import io
@@ -77,7 +75,7 @@ class Docker:
                 remedy=f"stop it first: docker stop {' '.join(running)}",
             )
 
-    def archive(self, mount: Sequence[str]) -> Generator[bytes, None, None]:
+    def archive(self, mount: Sequence[str]) -> Generator[bytes]:
         """Yields a tar stream of a mount at /source, from a container of an empty image that never starts or pulls."""
         csv.writer(option := io.StringIO(), lineterminator="").writerow([*mount, "readonly"])
         with contextlib.ExitStack() as made:
@@ -103,7 +101,7 @@ def run(app: App, command: Sequence[str], *, stdin: bytes = b"", timeout_s: floa
     return done.stdout.decode(errors="replace")
 
 
-def output(app: App, command: Sequence[str]) -> Generator[bytes, None, None]:
+def output(app: App, command: Sequence[str]) -> Generator[bytes]:
     """Runs a command and yields its stdout in chunks. Raises FailedPrecondition if it fails.
 
     sudo asks for its password on the terminal. A program that is abandoned ends when its pipe closes.

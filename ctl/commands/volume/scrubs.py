@@ -1,7 +1,5 @@
 """Implements `volume scrub` and `volume repair`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Annotated, Any
 

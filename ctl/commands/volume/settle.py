@@ -1,7 +1,5 @@
 """Implements `volume settle`, which resolves the differences between a volume and its source directory."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 import typer

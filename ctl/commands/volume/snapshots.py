@@ -1,7 +1,5 @@
 """Implements `volume snapshot`, `snapshots` and `clone`."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import UTC, datetime
 from itertools import count
@@ -129,7 +127,7 @@ def clone(
     )
     try:
         record = rpc.PutVolume(app.client, request).volume
-    except (AlreadyExists, Conflict):
+    except AlreadyExists, Conflict:
         raise AlreadyExists(
             f"volume {name!r} already exists in namespace {app.namespace}",
             remedy=f"to replace its contents: cloudlessctl volume restore {name} {origin.snapshot}",
@@ -148,7 +146,7 @@ def take(app: App, volume: str, labels: dict[str, str], timeout_ms: int) -> str:
     record = _ask(app, volume, "", labels)
     try:
         return str(_taken(app, record, timeout_ms).metadata.name)
-    except (CloudlessError, KeyboardInterrupt):
+    except CloudlessError, KeyboardInterrupt:
         with suppress(CloudlessError):
             STUB.delete(app, app.namespace, record.metadata.name)
         raise
@@ -168,7 +166,7 @@ def _ask(app: App, volume: str, name: str, labels: dict[str, str]) -> volumesnap
         )
         try:
             return rpc.PutVolumeSnapshot(app.client, request).volumesnapshot
-        except (AlreadyExists, Conflict):
+        except AlreadyExists, Conflict:
             if name:
                 break
     raise AlreadyExists(

@@ -1,7 +1,5 @@
 """Reads the source of an import as a tar stream: a directory, an archive, a Docker volume, or a path on a node."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import stat
@@ -27,7 +25,7 @@ from cloudless.host.files import opened
 UNREADABLE: Final = "SourceUnreadable"  # the reason of an error that DOCKER or SUDO may overcome
 _GNU_TAR: Final = ("--xattrs", "--xattrs-include=*", "--sparse")
 
-Pieces = Generator[bytes, None, None]
+Pieces = Generator[bytes]
 
 
 @dataclass(frozen=True)

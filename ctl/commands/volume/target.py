@@ -1,12 +1,10 @@
 """Manages the volume that an import or a mirror writes to: creates it, grows it, and retries the calls to its node."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, volume_pb2
@@ -18,8 +16,6 @@ from cloudless.ctl.resources.volume import wait
 from cloudless.ctl.resources.volume.resource import STUB, uses
 from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, NotFound, Unavailable
 from cloudless.resources.volume.model import INITIAL_BYTES
-
-T = TypeVar("T")
 
 _GROWTH_BYTES_MIN: Final = 256 * 2**20
 _RETRY_S: Final = 1.0
@@ -134,7 +130,7 @@ class Target:
             raise FailedPrecondition(what, reason="CannotWrite", remedy="correct or remove them, and try again")
         return report
 
-    def repeated(self, call: Callable[[], T]) -> T:
+    def repeated[T](self, call: Callable[[], T]) -> T:
         """Calls `call` until it succeeds: waits for an unreachable node or coordinator, and grows a volume that is
         full."""
         end_ms = 0

@@ -1,7 +1,5 @@
 """Implements `volume move`, `restore` and `cancel`, and the steps that they share with `failover`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated, Any
 

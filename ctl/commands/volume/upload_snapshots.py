@@ -1,7 +1,5 @@
 """Takes the snapshots from which a user can undo what an upload deletes or replaces in a volume."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from cloudless.core.syntax.labels import BEFORE_UPLOAD, UPLOAD_SNAPSHOTS_KEPT

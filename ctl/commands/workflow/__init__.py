@@ -1,7 +1,5 @@
 """Defines `workflow`, which validates, tests and builds workflows, and operates on their runs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Implements `workflow backfill`, which starts, lists and cancels backfills."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from typing import Annotated, Any, Final, Literal

@@ -1,7 +1,5 @@
 """Implements `workflow runs`, `history`, `context`, `incidents` and `versions`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Annotated, Any, Final

@@ -1,7 +1,5 @@
 """Implements `workflow cancel`, `rerun`, `migrate`, `resolve`, `set` and `move`, the operator's actions on runs."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Literal
 

@@ -1,7 +1,5 @@
 """Implements `workflow pool`, which lists pools and sets their sizes."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

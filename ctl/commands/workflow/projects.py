@@ -1,7 +1,5 @@
 """Implements the commands for an Airflow project as a whole."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Selects the runs for `workflow cancel`, `rerun`, `migrate` and `resolve`, and reports the outcome for each."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import KW_ONLY, asdict, dataclass

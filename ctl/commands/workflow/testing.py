@@ -1,7 +1,5 @@
 """Implements `workflow test`, which runs a workflow with stubs, in virtual time."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from pathlib import Path
@@ -71,7 +69,7 @@ def run_tests(
         for result, other in zip(results, _others(app, against, scenarios), strict=True):
             try:
                 result.problems.extend(result.differences(other, ignore=ignore))
-            except (KeyError, TypeError, AttributeError, RecursionError):
+            except KeyError, TypeError, AttributeError, RecursionError:
                 raise usage(f"{against} is not a result of workflow test -o json") from None
     if format == "table":
         for position, result in enumerate(results, 1):
@@ -103,7 +101,7 @@ def _others(app: App, path: str, scenarios: Sequence[Scenario]) -> list[Any]:
     """Returns the results to compare with: those saved at `path`, or those of running the workflow there."""
     try:
         saved = None if Path(path).is_dir() else json.loads(_read(path))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         saved = None
     if not isinstance(saved, dict) or not isinstance(saved.get("items"), list):
         suite = _suite(app, [path])

@@ -1,7 +1,5 @@
 """Implements `workflow pause`, `resume` and `send`."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import typer

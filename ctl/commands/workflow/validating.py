@@ -1,7 +1,5 @@
 """Implements `workflow validate`, which checks workflow files without a fabric."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import typer

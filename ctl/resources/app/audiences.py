@@ -1,7 +1,5 @@
 """Describes who can reach an app."""
 
-from __future__ import annotations
-
 from cloudless.api import rpc
 from cloudless.api.v1 import exposure_pb2 as pb
 from cloudless.ctl.app import App

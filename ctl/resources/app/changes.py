@@ -1,7 +1,5 @@
 """Reports a change of an app, and waits for it."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from cloudless.changes.finding import Finding, other_warnings

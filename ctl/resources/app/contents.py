@@ -1,7 +1,5 @@
 """Converts the resources of an app's revision to manifests."""
 
-from __future__ import annotations
-
 import base64
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any

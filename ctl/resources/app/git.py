@@ -1,7 +1,5 @@
 """Builds the lines of `describe app` about its git repository."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 

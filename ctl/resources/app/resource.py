@@ -1,7 +1,5 @@
 """Defines the table columns and the description of apps."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator
 from typing import TYPE_CHECKING, Any, Final
 

@@ -1,7 +1,5 @@
 """Describes the updates of an app and their settings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Defines the table columns and the description of autoscalers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import chain, repeat
 from typing import TYPE_CHECKING, Any, Final

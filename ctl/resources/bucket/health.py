@@ -1,7 +1,5 @@
 """Describes the health of a bucket's data."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from cloudless.api import rpc

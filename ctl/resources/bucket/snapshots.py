@@ -1,7 +1,5 @@
 """Describes the off-site snapshots of a bucket."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Defines the table columns and the description of config maps."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final

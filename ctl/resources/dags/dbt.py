@@ -1,7 +1,5 @@
 """Reads the profiles of a dbt project, for their adapters and for the passwords that no image may hold."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping
@@ -35,7 +33,7 @@ def profiles_in(files: Mapping[str, Path]) -> Profiles:
         try:
             profiles = yaml.safe_load(text)
             places = list(_passwords(profiles, name.removesuffix(path.name)))
-        except (yaml.YAMLError, RecursionError, ValueError):
+        except yaml.YAMLError, RecursionError, ValueError:
             found.texts |= {name: "# The original is not valid YAML.\n"} if PASSWORD.search(text) else {}
             continue
         for settings, key, place in places:

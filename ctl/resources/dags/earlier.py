@@ -1,7 +1,5 @@
 """Finds out how a project was applied before, so that its image gets no further files unasked."""
 
-from __future__ import annotations
-
 import re
 import tempfile
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Finds DAG files, and the project that they belong to. Runs none of it."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace

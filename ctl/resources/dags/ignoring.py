@@ -1,7 +1,5 @@
 """Decides which files of a project stay out of its image, which all namespaces share, and which are no DAG files."""
 
-from __future__ import annotations
-
 import os
 import posixpath
 import re

@@ -1,7 +1,5 @@
 """Imports DAG files with the settings that their tasks get, and reports where that was not possible."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final

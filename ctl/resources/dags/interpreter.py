@@ -1,7 +1,5 @@
 """Runs Airflow to import DAG files: in a virtual environment on this machine, or in a job."""
 
-from __future__ import annotations
-
 import dataclasses
 import errno
 import hashlib

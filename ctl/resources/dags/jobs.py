@@ -1,7 +1,5 @@
 """Runs programs for one command in a job, where this machine cannot run them."""
 
-from __future__ import annotations
-
 import json
 import os
 import secrets

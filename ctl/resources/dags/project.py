@@ -1,7 +1,5 @@
 """Chooses the files of a project's image: all that git does not ignore, without credentials."""
 
-from __future__ import annotations
-
 import ast
 import os
 import re
@@ -251,7 +249,7 @@ def _used(root: Path, files: Sequence[Path]) -> set[Path]:
     while todo:
         try:
             nodes = list(ast.walk(ast.parse(todo.pop().read_bytes())))
-        except (SyntaxError, ValueError, RecursionError, MemoryError):  # the import reports it
+        except SyntaxError, ValueError, RecursionError, MemoryError:  # the import reports it
             continue
         new = {path for node in nodes for path in _named(root, node)} - found
         found |= new

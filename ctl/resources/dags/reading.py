@@ -1,7 +1,5 @@
 """Turns bundles of DAG files into workflow documents, and the images that they need."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

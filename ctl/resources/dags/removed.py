@@ -1,8 +1,6 @@
 """Finds and pauses DAGs that their directory no longer defines. Airflow too stops scheduling them, and keeps their
 runs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

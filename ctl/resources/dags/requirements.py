@@ -1,13 +1,11 @@
 """Determines the Python version and the packages of a project's image."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from cloudless.airflow_runtime import AIRFLOW_VERSION, PYTHON_MAX
 from cloudless.ctl.app import App
@@ -16,7 +14,6 @@ from cloudless.ctl.resources.dags.text import text_of
 from cloudless.errors import FailedPrecondition
 from cloudless.manifest.local_work import DagImage
 
-_T = TypeVar("_T")
 _NOT_INSTALLED: Final = ("AirflowFailed", "BuildFailed", "JobFailed")
 # Usual installations of Airflow have these, so few projects list them.
 _PROVIDERS: Final = (
@@ -162,7 +159,7 @@ def _as_released(lines: list[str], version: str, named_python: int) -> tuple[lis
     return lines, python, tuple(differences)
 
 
-def installed(app: App, image: DagImage, install: Callable[[DagImage], _T]) -> _T:
+def installed[T](app: App, image: DagImage, install: Callable[[DagImage], T]) -> T:
     """Calls `install`, and retries with fewer pins if it fails. Pins from the time of another Airflow often have no
     wheel for today's Python, or conflict with this Airflow."""
     while True:

@@ -1,8 +1,6 @@
 """Reads what a project states about its Airflow: in a Compose file, a Dockerfile, Astronomer's files and
 airflow.cfg."""
 
-from __future__ import annotations
-
 import configparser
 import json
 import os
@@ -142,7 +140,7 @@ def _yaml(setup: Setup, path: Path) -> dict[str, object]:
     Loader.add_multi_constructor("!", lambda *_: None)
     try:
         return _mapping(yaml.load(text_of(path), Loader))  # noqa: S506
-    except (yaml.YAMLError, RecursionError, ValueError):
+    except yaml.YAMLError, RecursionError, ValueError:
         setup.warnings.append(f"{path.name} is not valid YAML, so nothing is taken from it")
         return {}
 

@@ -1,7 +1,5 @@
 """Divides the settings that a project's files state: those that its image may hold, and those for the fabric."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Gets a project's files back from its image, by a job. No machine needs the original files."""
 
-from __future__ import annotations
-
 import tarfile
 import tempfile
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads and writes the variables, connections and settings that a namespace gives to Airflow's tasks."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Tells the user what of a project is in its image, and what is not taken over."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping

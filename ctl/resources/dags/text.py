@@ -1,7 +1,5 @@
 """Reads a project's text files, and tells a project's directory from one that holds everything else too."""
 
-from __future__ import annotations
-
 import re
 import tempfile
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Fetches and formats the recent events that `describe` shows for a resource."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 

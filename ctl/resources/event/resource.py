@@ -1,7 +1,5 @@
 """Defines how events are listed and shown."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from cloudless.api import rpc

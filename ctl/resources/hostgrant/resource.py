@@ -1,7 +1,5 @@
 """Defines the table columns of host grants."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from cloudless.ctl.resources.resource import Column

@@ -1,7 +1,5 @@
 """Defines the table columns and the description of ingresses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 

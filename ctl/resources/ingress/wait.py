@@ -1,7 +1,5 @@
 """Waits until ingresses are served."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Handles Namespace manifests. A namespace exists while it holds a resource; it is never created or deleted."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """Warns of a misspelled namespace. It cannot be refused: a namespace exists only through its resources."""
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Iterable
 from typing import Final

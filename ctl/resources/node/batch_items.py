@@ -1,7 +1,5 @@
 """Reports the items of `map --at-most-once` on a node, for which its drain waits."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from cloudless.api import rpc

@@ -1,7 +1,5 @@
 """Reports the object store's chunks on a node that is drained or removed."""
 
-from __future__ import annotations
-
 import time
 from typing import TYPE_CHECKING, Any, Final
 

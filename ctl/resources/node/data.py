@@ -1,7 +1,5 @@
 """Reports what keeps data or replicas on a node: its persistent volumes, and disruption budgets."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """Formats a node's status, owner terms, reliability and usual online hours as text."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 

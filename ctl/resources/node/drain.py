@@ -1,7 +1,5 @@
 """Follows the drain of one node, and reports what happens to its replicas and its data."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final
 

@@ -1,7 +1,5 @@
 """Applies Node manifests, which add labels and taints. Those that a manifest does not name are kept."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 

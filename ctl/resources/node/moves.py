@@ -1,7 +1,5 @@
 """Follows the volumes that a drain moves off a node."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from typing import Any, Final

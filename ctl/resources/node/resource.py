@@ -1,7 +1,5 @@
 """Defines how nodes are listed, shown, watched and removed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Waits until a node is ready or drained."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from typing import Any, Final

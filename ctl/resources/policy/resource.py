@@ -1,7 +1,5 @@
 """Defines the columns and description of policies. A name refers to a fabric-wide policy unless `-n` is given."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """Reads the facts for `find_problems` with the list RPCs, which coordinators of every version have."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final
 

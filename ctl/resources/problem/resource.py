@@ -1,7 +1,5 @@
 """Defines how problems are listed and shown."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api import rpc

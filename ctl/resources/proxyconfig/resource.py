@@ -1,7 +1,5 @@
 """Defines the table columns of proxy configs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """Defines the table columns and the description of quotas."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """Lists and tracks replicas, and reads their workloads and nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Reads and describes the last lines that the coordinators keep of failed containers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 

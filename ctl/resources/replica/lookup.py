@@ -1,7 +1,5 @@
 """Resolves a command-line argument to replicas: one by ID or prefix, or those of a workload."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from cloudless.core.ordinals import ordinal_name

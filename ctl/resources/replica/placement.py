@@ -1,7 +1,5 @@
 """Formats a scheduling decision: the candidates' scores and the nodes that were filtered out."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final

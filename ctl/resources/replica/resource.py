@@ -1,7 +1,5 @@
 """Defines how replicas are listed, shown, watched and deleted. A replica is an instance of a workload on one node."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from cloudless.api import rpc

@@ -1,7 +1,5 @@
 """Formats a replica's status, restart count and ports as text."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """Waits until a deleted replica is gone."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from cloudless.api import rpc

@@ -1,7 +1,5 @@
 """Wakes a sleeping workload for a command that needs one of its replicas."""
 
-from __future__ import annotations
-
 import time
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """Names runs on the command line, and reads them from the API."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Draws a workflow's graph, one step in each row. The steps of a scope are indented below it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Shows the end of the log of the job at which a run failed."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import TYPE_CHECKING, Final
 

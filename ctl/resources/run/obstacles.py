@@ -1,7 +1,5 @@
 """Finds what blocks a run's jobs and called runs. The run itself shows their steps only as running."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 from typing import TYPE_CHECKING, Final

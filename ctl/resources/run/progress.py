@@ -1,7 +1,5 @@
 """Shows a run's progress on stderr: its graph, redrawn in place, on a terminal; elsewhere a line for each change."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

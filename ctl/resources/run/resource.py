@@ -1,7 +1,5 @@
 """Defines the table columns and the description of runs."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Describes the state of a run and its steps, and names the command that lets a waiting run continue."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final

@@ -1,7 +1,5 @@
 """Builds a JSON value from `--input`, `-f` and `--set`: a run's input, its variables, or the answer to a form."""
 
-from __future__ import annotations
-
 import codecs
 import json
 from collections.abc import Callable, Sequence
@@ -42,7 +40,7 @@ def typed(text: str, schema: object) -> object:
             return _YES[text.lower()]
     try:
         return _json(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text
 
 

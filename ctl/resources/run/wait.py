@@ -1,7 +1,5 @@
 """Follows a run until it has finished, or until it needs a user's action."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import closing
 from typing import TYPE_CHECKING, Any, Final

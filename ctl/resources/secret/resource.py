@@ -1,7 +1,5 @@
 """Defines the table columns and the description of secrets, which show keys and sizes, never values."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """Lists where the node ports of services answer, and where they do not."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

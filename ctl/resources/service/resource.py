@@ -1,7 +1,5 @@
 """Defines the table columns and the description of services: DNS names and virtual IPs that route to replicas."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 

@@ -1,7 +1,5 @@
 """Defines the table columns of service accounts."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.ctl.resources.resource import Column

@@ -1,7 +1,5 @@
 """Defines how join tokens, which enroll nodes, are listed, shown and revoked."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """Defines and parses the option --role."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated, Final
 

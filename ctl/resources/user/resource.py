@@ -1,7 +1,5 @@
 """Defines how users, with their role bindings and credentials, are listed, shown and revoked."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 

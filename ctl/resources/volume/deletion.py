@@ -1,7 +1,5 @@
 """Decides which volumes a `delete` destroys. Only a volume's own name, or an explicit flag, destroys its data."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final

@@ -1,7 +1,5 @@
 """Describes the results of scrubs and checks, for `describe volume` and `volume scrub`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Builds the lines of `describe volume` about the standby, snapshots, failover and the latest transfer."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 

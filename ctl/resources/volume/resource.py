@@ -1,7 +1,5 @@
 """Defines the table columns and the description of volumes: disk space on one node that outlives its replicas."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final

@@ -1,7 +1,5 @@
 """Builds the one line with which a deployment reports what protects its data, or why nothing does."""
 
-from __future__ import annotations
-
 import contextlib
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Sequence

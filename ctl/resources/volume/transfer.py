@@ -1,7 +1,5 @@
 """Describes a volume's move, restore or failover in words."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from cloudless.ctl.output.formats import field_word

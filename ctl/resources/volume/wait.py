@@ -1,7 +1,5 @@
 """Waits until a volume exists on its node, or is gone."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from typing import Any, Final

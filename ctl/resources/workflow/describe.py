@@ -1,7 +1,5 @@
 """Describes a workflow: what starts it, its graph and its last runs."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final

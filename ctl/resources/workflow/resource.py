@@ -1,7 +1,5 @@
 """Defines the table columns of workflows, and how they are applied."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from cloudless.ctl.output import formats

@@ -1,7 +1,5 @@
 """Describes a workload's variables, mounts and volumes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Builds the output of `describe workload`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 

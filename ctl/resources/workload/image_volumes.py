@@ -1,8 +1,6 @@
 """Reports the `VOLUME`s of Compose services that got no persistent volume. They are known only once a node starts the
 image."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from cloudless.api import rpc

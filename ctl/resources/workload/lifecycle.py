@@ -1,7 +1,5 @@
 """Builds the lines of `describe workload` on how containers start, run and stop."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Tells the user that an unchanged workload does not follow a tag that has moved."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

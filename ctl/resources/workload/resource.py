@@ -1,7 +1,5 @@
 """Defines the table columns of workloads, and their subsets by type."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 

@@ -3,8 +3,6 @@
 A container without a probe is ready as soon as it starts, even if it exits a second later.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Describes a workload's status."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.client._workload_status import can_complete as can_complete

@@ -1,7 +1,5 @@
 """Describes the clients that keep a workload awake."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from cloudless.api import rpc

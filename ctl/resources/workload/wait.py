@@ -1,7 +1,5 @@
 """Waits until workloads are available, complete or deleted."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Iterator
 from typing import TYPE_CHECKING, Any, Final

@@ -4,8 +4,6 @@ Pure apart from reading the file. The archive is untrusted: documents are size-l
 manifest for this platform is selected. Raises InvalidArgument(reason="BadArchive").
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re
@@ -290,7 +288,7 @@ def _docker_images(file: BinaryIO, index: TarIndex) -> Iterator[ArchivedImage]:
     data = read_bytes(file, index.find("manifest.json"), limit=DOCUMENT_BYTES_MAX)
     try:
         entries = json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise BadArchive("manifest.json is not JSON") from None
     if not isinstance(entries, list) or not 0 < len(entries) <= IMAGES_MAX:
         raise BadArchive("manifest.json lists no images, or too many")

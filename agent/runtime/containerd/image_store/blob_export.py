@@ -4,8 +4,6 @@ A blob is served only if it belongs to an image of the requested repository, whi
 permissions.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections import OrderedDict
 from collections.abc import AsyncGenerator
@@ -44,7 +42,7 @@ class BlobExporter:
         except NotFound:  # the blob belongs to another platform
             raise NotFound(f"{digest} of {repository} is not on this node", reason=BLOB_NOT_FOUND) from None
 
-        async def read(offset: int) -> AsyncGenerator[bytes, None]:
+        async def read(offset: int) -> AsyncGenerator[bytes]:
             request = content_pb2.ReadContentRequest(digest=digest, offset=offset)
             # No timeout: the receiver sets the pace.
             call = self._client.stream(self._client.content.Read, request, timeout=None)
@@ -76,7 +74,7 @@ class BlobExporter:
             entries = document["manifests"]
             for entry in entries if isinstance(entries, list) and depth < INDEX_DEPTH_MAX else ():
                 parts |= await self._walk(str(check_descriptor(entry)["digest"]), depth=depth + 1)
-        except (NotFound, Corrupt, BadDocument):  # a missing or corrupt document has no parts to serve
+        except NotFound, Corrupt, BadDocument:  # a missing or corrupt document has no parts to serve
             pass
         return parts
 

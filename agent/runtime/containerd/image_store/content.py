@@ -1,11 +1,9 @@
 """Reads documents from containerd's content store and streams blobs into it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping
-from typing import Any, BinaryIO, Final, TypeAlias
+from typing import Any, BinaryIO, Final
 
 import grpc
 
@@ -31,7 +29,7 @@ MISMATCH: Final = "DigestMismatch"
 _UNLOCK_S: Final = 10.0  # the longest wait for containerd to release a cancelled write
 _UNLOCK_POLL_S: Final = 0.02
 # The bytes of a blob from an offset on.
-Pieces: TypeAlias = Callable[[int], AsyncGenerator[bytes, None]]
+type Pieces = Callable[[int], AsyncGenerator[bytes]]
 
 
 async def read_blob(client: Client, digest: str) -> bytes:
@@ -68,7 +66,7 @@ async def write_blob(client: Client, blob: Blob, file: BinaryIO, *, labels: Mapp
     """Writes a blob to the store and labels it; an existing one is only labelled. Resumes an earlier partial write.
     Raises InvalidArgument, and discards the data, if it does not match the digest."""
 
-    async def pieces(offset: int) -> AsyncGenerator[bytes, None]:
+    async def pieces(offset: int) -> AsyncGenerator[bytes]:
         chunks = blob_chunks(file, blob, start=offset)
         while (piece := await asyncio.to_thread(next, chunks, None)) is not None:
             yield piece
@@ -88,7 +86,7 @@ async def write_blob(client: Client, blob: Blob, file: BinaryIO, *, labels: Mapp
 async def write_bytes(client: Client, digest: str, data: bytes, *, labels: Mapping[str, str]) -> None:
     """Writes a blob from memory, as `write_stream` does."""
 
-    async def pieces(offset: int) -> AsyncGenerator[bytes, None]:
+    async def pieces(offset: int) -> AsyncGenerator[bytes]:
         for start in range(offset, len(data), 2**20):
             yield data[start : start + 2**20]
 

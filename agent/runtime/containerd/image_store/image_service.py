@@ -1,7 +1,5 @@
 """Manages this device's images: pulls them from registries and peers, verifies, serves and prunes them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final

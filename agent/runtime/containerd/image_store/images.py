@@ -4,8 +4,6 @@ An image's name is its garbage collection root. Through containerd's labels, the
 layers, and the config references the unpacked snapshot. Deleting the name frees all of them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Frees disk space by removing unused images, least recently used first."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import structlog

@@ -5,8 +5,6 @@ the lease remains for a week, so the next attempt resumes at the same byte. The 
 collection documentation.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib
@@ -176,7 +174,7 @@ class Puller:
             while True:
                 counted = _AttemptProgress(progress, route.kind)
 
-                async def pieces(offset: int, counted: _AttemptProgress = counted) -> AsyncGenerator[bytes, None]:
+                async def pieces(offset: int, counted: _AttemptProgress = counted) -> AsyncGenerator[bytes]:
                     """Yields the layer's bytes from `offset`, and counts them as progress."""
                     counted.before(offset)
                     async with contextlib.aclosing(route.pieces(offset)) as source:

@@ -3,8 +3,6 @@
 A label on the image's manifest (or index) references the blob, so it is deleted with the image.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Sequence

@@ -5,8 +5,6 @@ advances, and nothing is written. Names serve only as keys. A name that escapes 
 because no legitimate archive has such a name.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Lists the AppArmor profiles loaded on this node, and loads the container profiles."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib.resources
 import os

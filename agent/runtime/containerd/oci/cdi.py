@@ -4,8 +4,6 @@ The files belong to the node's owner, and are read at each start. A device in a 
 device of the same name. A duplicate name within one directory is an error.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator, Mapping, Sequence
@@ -108,7 +106,7 @@ def parse(data: bytes, *, is_json: bool) -> SpecFile:
         raise ValueError(f"it is larger than {FILE_BYTES_MAX} bytes")
     try:
         document = json.loads(data) if is_json else yaml.safe_load(data)
-    except (yaml.YAMLError, RecursionError, ValueError, OverflowError):
+    except yaml.YAMLError, RecursionError, ValueError, OverflowError:
         raise ValueError(f"it is not valid {'JSON' if is_json else 'YAML'}") from None
     if not isinstance(document, dict) or not isinstance(kind := document.get("kind"), str):
         raise ValueError("it has no kind")

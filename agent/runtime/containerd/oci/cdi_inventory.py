@@ -4,8 +4,6 @@ CDI has no notion of identity: NVIDIA's tool lists each GPU by index and by UUID
 the same device files are one device, and a name that has all files of another name, and more, is a group.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import accumulate

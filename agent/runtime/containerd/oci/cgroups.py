@@ -1,7 +1,5 @@
 """Reads the container cgroup counters that outlive their processes, and removes empty cgroups."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from pathlib import Path

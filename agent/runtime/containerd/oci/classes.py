@@ -5,8 +5,6 @@ provide a shim. containerd derives its file name from the last two parts of the 
 PATH. The agent assumes that both have the same PATH.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Adds devices to a container's OCI spec: device files as Docker does, CDI devices as the CDI library does."""
 
-from __future__ import annotations
-
 import copy
 import os
 import stat

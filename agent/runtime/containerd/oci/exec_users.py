@@ -1,7 +1,5 @@
 """Changes the user of an exec, by the container's own account files."""
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Mapping

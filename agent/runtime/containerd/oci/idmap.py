@@ -4,8 +4,6 @@ The image's layers are neither copied nor changed. The root file system is built
 (mount_setattr(2); overlayfs supports these since Linux 5.19). The clones are needed only until it is mounted.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import ctypes

@@ -1,7 +1,5 @@
 """Finds the init process for containers with `init: true`. It forwards signals and reaps orphans."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the capability that a crashed container lacked, from its last output. The kernel reports only EPERM."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Collection

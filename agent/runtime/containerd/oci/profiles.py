@@ -4,8 +4,6 @@ A workload selects an owner's profile with `seccompProfile: {type: Localhost, pa
 name, so a workload cannot read outside the directory.
 """
 
-from __future__ import annotations
-
 import functools
 import importlib.resources
 import os

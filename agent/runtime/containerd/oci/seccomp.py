@@ -6,8 +6,6 @@ and `strict.json`; others come from the device owner's directory. All are treate
 unrecognized is rejected, because skipping a rule would change the filter.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping, Sequence
@@ -111,7 +109,7 @@ class _Bad(ValueError):
 def _load_json(text: str | bytes) -> object:
     try:
         return json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise _Bad("it is not JSON") from None
 
 

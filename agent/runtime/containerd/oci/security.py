@@ -1,7 +1,5 @@
 """Computes a container's capabilities. Pure."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable, Sequence
 

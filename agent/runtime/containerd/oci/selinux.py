@@ -1,7 +1,5 @@
 """Detects the SELinux policy module `cloudless`, and labels the files that containers mount."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 Each is a mount in the replica's directory, so it outlives the containers and the agent.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 from dataclasses import dataclass

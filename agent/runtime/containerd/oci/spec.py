@@ -1,7 +1,5 @@
 """Builds the OCI runtime spec for a container. Pure: all host information is passed as arguments."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Resolves the `user[:group]` of an image or security context, using the image's own files."""
 
-from __future__ import annotations
-
 import stat
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A PID namespace ends with its first process, so a mount cannot keep it. The cont
 no listing. It is removed with its sandbox.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Final

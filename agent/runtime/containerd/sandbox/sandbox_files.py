@@ -1,7 +1,5 @@
 """Manages a replica's files on the node: its logs, and the /etc/hosts and similar files that its containers see."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Builds a replica's host name, /etc/hosts and the additions to its /etc/resolv.conf."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -58,7 +56,7 @@ def load(path: Path) -> WorkloadSpec:
     """Returns a spec with only the fields that `save` stored; an empty one if the file is missing or damaged."""
     try:
         return from_proto(spec_pb2.WorkloadSpec.FromString(path.read_bytes()), WorkloadSpec)
-    except (FileNotFoundError, DecodeError):
+    except FileNotFoundError, DecodeError:
         return WorkloadSpec()
 
 

@@ -3,8 +3,6 @@
 A containerd record describes the sandbox, so that a restarted agent finds it (see `labels`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator, Mapping, Sequence

@@ -6,8 +6,6 @@ is written again at each start of its container, so nothing here needs to surviv
 read-only and cannot plant links in it. All functions block, and raise OSError.
 """
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Prepares the hostPath volumes of a container. Blocks: call it in a thread."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

@@ -1,7 +1,5 @@
 """Populates volumes from the image: its own `VOLUME`s, and ephemeral volumes with `fromImage`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import posixpath

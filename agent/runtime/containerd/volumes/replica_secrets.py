@@ -1,10 +1,7 @@
 """Fetches the secrets of a container's volumes and variables, and keeps them in memory for the life of its replica."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
-from typing import TypeAlias
 
 from cloudless.agent.runtime import environment, sources
 from cloudless.agent.runtime.containerd.volumes import volume_files
@@ -16,7 +13,7 @@ from cloudless.core.spec import Container
 from cloudless.errors import FailedPrecondition
 
 # Keyed by (VOLUMES, volume name) or (VARIABLES, container name).
-Fetched: TypeAlias = Mapping[tuple[str, str], Mapping[str, bytes]]
+type Fetched = Mapping[tuple[str, str], Mapping[str, bytes]]
 
 
 class ReplicaSecrets:

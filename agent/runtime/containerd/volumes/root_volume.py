@@ -4,8 +4,6 @@ An overlay's writable layer cannot be shared between containers, so the arrangem
 and the image's files are mounted into it read-only. A write therefore reaches the volume or fails.
 """
 
-from __future__ import annotations
-
 import posixpath
 import stat
 from collections.abc import Collection, Mapping

@@ -4,8 +4,6 @@ Symbolic links are resolved as they are inside the container: neither an absolut
 container writes to these directories while they are read, so a path cannot change after it was resolved.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

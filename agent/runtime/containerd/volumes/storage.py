@@ -6,8 +6,6 @@ as much disk as was written. Unlike project quotas, this works on any file syste
 plain directories and measures them periodically (`over_limit`).
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import hashlib
@@ -330,7 +328,7 @@ def _used_bytes(folder: Path) -> int:
     command = ("du", "-skx", "--", str(folder))
     try:
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=_TIMEOUT_S)
-    except (subprocess.TimeoutExpired, OSError):
+    except subprocess.TimeoutExpired, OSError:
         return 0
     words = done.stdout.split()  # du also prints a total if a file vanished during the scan
     return int(words[0]) * 1024 if words and words[0].isdecimal() else 0

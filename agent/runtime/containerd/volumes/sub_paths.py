@@ -7,8 +7,6 @@ runtime mounts that, and the bind is released once the container has started.
 The binds lead into users' data, so neither they nor any of their parent directories are ever deleted recursively.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import errno

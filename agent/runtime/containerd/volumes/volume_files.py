@@ -1,11 +1,9 @@
 """Computes the files of a file volume from its sources. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import pairwise
-from typing import Final, TypeAlias
+from typing import Final
 
 from cloudless.agent.runtime import sources
 from cloudless.agent.runtime_api import Sandbox
@@ -16,7 +14,7 @@ from cloudless.core.spec import ConfigMapVolume, SecretVolume, Volume
 from cloudless.errors import FailedPrecondition
 
 DEFAULT_MODE: Final = 0o444
-Parts: TypeAlias = tuple[str, ...]  # the components of a path within a volume; (): the volume's root
+type Parts = tuple[str, ...]  # the components of a path within a volume; (): the volume's root
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +23,7 @@ class File:
     mode: int
 
 
-Files: TypeAlias = Mapping[Parts, File]
+type Files = Mapping[Parts, File]
 
 
 def secret_values(namespace: str, volume: Volume, data: Mapping[str, Mapping[str, bytes]]) -> dict[str, bytes]:

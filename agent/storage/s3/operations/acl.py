@@ -1,7 +1,5 @@
 """Gets and sets the ACL of a bucket or an object. Its namespace has full control; public-read lets everyone read."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.agent.storage.s3 import documents

@@ -1,7 +1,5 @@
 """Reads an object's attributes (headers, metadata and tags) from a request, and writes them to a response."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final

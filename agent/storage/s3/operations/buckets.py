@@ -1,7 +1,5 @@
 """Lists, creates and deletes buckets, and sets their versioning."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from cloudless.agent.storage.s3 import documents

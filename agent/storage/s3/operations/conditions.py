@@ -1,7 +1,5 @@
 """Evaluates conditional requests and byte ranges (RFC 9110, sections 13 and 14)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final

@@ -1,12 +1,10 @@
 """Implements CopyObject and UploadPartCopy. Within a bucket, whole chunks are shared instead of stored again."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncGenerator, Coroutine, Mapping
 from contextlib import aclosing
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from cloudless.agent.storage.chunks.tasks import compute
 from cloudless.agent.storage.s3 import checksums, documents
@@ -18,8 +16,6 @@ from cloudless.agent.storage.s3.operations import acl, attributes, conditions, m
 from cloudless.agent.storage.s3.request import check_names, decode, parse_query
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import object_pb2 as pb
-
-T = TypeVar("T")
 
 PAD_AFTER_S: Final = 20.0  # clients give up after 60 s of silence
 _REWRITING: Final = {"x-amz-storage-class", "x-amz-server-side-encryption"}
@@ -128,7 +124,7 @@ async def _copy_range(source: read.Found, bucket: OpenBucket, start: int, stop: 
     if record.size > SMALL_BYTES:
         await call.hold(call.backend.transfers)
 
-    async def hashed() -> AsyncGenerator[bytes, None]:
+    async def hashed() -> AsyncGenerator[bytes]:
         """Yields the pieces of the source range, and adds each to the digests."""
         async with aclosing(source.read(start, stop)) as pieces:
             async for piece in pieces:
@@ -162,7 +158,7 @@ async def _whole_chunks(source: read.Found, start: int, stop: int) -> list[pb.Ex
     return extents
 
 
-async def _keeping_alive(call: Call, source: read.Found, work: Coroutine[Any, Any, T]) -> T:
+async def _keeping_alive[T](call: Call, source: read.Found, work: Coroutine[Any, Any, T]) -> T:
     """Awaits `work`, padding the response so that the client keeps waiting. Also sets the source's version header."""
     call.exchange.headers |= attributes.version_header(source.record.version_id, _SOURCE_VERSION)
     task = asyncio.create_task(work)

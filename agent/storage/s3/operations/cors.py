@@ -1,7 +1,5 @@
 """Configures a bucket's CORS rules, and applies them to preflight requests and other responses."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable, Sequence
 from typing import Final

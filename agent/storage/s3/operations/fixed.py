@@ -1,7 +1,5 @@
 """Serves the settings that are the same for every bucket. Tools such as OpenTofu and mc read them first."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 

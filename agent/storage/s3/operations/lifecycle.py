@@ -1,7 +1,5 @@
 """Implements S3's lifecycle configuration, as far as it maps to a bucket's expiry rules."""
 
-from __future__ import annotations
-
 from typing import Final
 from urllib.parse import quote
 

@@ -1,7 +1,5 @@
 """Lists the objects, versions and multipart uploads of a bucket."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Creates, lists, completes and aborts a multipart upload."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Serves a bucket's policy, and its public access block, which shows `spec.publicAccess` and cannot change it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.agent.storage.s3 import documents

@@ -1,7 +1,5 @@
 """Implements PostObject: an upload from a form, whose fields stand for the headers of a PutObject."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import replace

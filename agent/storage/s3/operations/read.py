@@ -1,7 +1,5 @@
 """Implements GetObject, HeadObject and GetObjectAttributes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
@@ -43,7 +41,7 @@ class Found:
         response: pb.ListExtentsResponse = await self.call.objects("ListExtents", request)
         return list(response.extents)
 
-    def read(self, start: int, stop: int) -> AsyncGenerator[bytes, None]:
+    def read(self, start: int, stop: int) -> AsyncGenerator[bytes]:
         return self.call.backend.reader.read(self.bucket.target.cipher, self.first_extents, self.extents, start, stop)
 
 

@@ -1,7 +1,5 @@
 """Gets, sets and deletes the tags of objects and buckets."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

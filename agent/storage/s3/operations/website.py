@@ -1,7 +1,5 @@
 """Serves a bucket as a static site, and configures its index and error pages."""
 
-from __future__ import annotations
-
 import mimetypes
 from collections.abc import Iterable
 from typing import Final

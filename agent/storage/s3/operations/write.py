@@ -1,7 +1,5 @@
 """Implements PutObject and UploadPart. A body is committed only once it is read to its end, which verifies it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, Final
 

@@ -1,9 +1,6 @@
 """Checks a command against the policies in a state, before the command is proposed (admission control)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
-from typing import TypeVar
 
 from cloudless.coordinator.access.core.policy import grants
 from cloudless.coordinator.access.core.policy.evaluation import Decision
@@ -22,10 +19,8 @@ from cloudless.resources.hostgrant.rights import needs_of
 
 __all__ = ["Denied", "admit_exec", "admitted"]
 
-C = TypeVar("C")
 
-
-def admitted(
+def admitted[C](
     state: State,
     command: C,
     actor: str,

@@ -6,8 +6,6 @@ minute and a gigabyte (`[1, 2, ...].all(a, [1, 2, ...].all(b, spec == spec))`), 
 work per part of a workload is not bounded. See `_Reader`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from functools import cache, lru_cache

@@ -4,12 +4,10 @@ A rule is compiled once to a `Check`. `judge(item)` returns None if the item is 
 violations as (path, message) pairs, which are empty if all requirements are met.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from cloudless.coordinator.access.core.policy import cel
 from cloudless.coordinator.access.core.policy.destinations import Destinations
@@ -39,8 +37,8 @@ from cloudless.core.policy import (
 from cloudless.core.spec import EgressRule
 from cloudless.core.syntax.quantity import format_bytes
 
-Fault: TypeAlias = tuple[str, str]  # path, message
-Judge: TypeAlias = Callable[[Item], Sequence[Fault] | None]
+type Fault = tuple[str, str]  # path, message
+type Judge = Callable[[Item], Sequence[Fault] | None]
 _MET: Final[tuple[Fault, ...]] = ()
 _SHARED_MAX: Final = 4096  # size of the cache of shared checks
 

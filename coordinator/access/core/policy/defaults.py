@@ -9,8 +9,6 @@ lends. Idle CPU time is the surplus that the fabric exists to use, and requests 
 `config/examples/policies/require-cpu-limits.yaml` requires CPU limits.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.core.policy import (

@@ -3,8 +3,6 @@
 Host names are compared as written and never resolved. A workload without egress rules may connect anywhere.
 """
 
-from __future__ import annotations
-
 from functools import cached_property
 from ipaddress import IPv4Network, IPv6Network, ip_network
 

@@ -1,7 +1,5 @@
 """Compares the hosts of ingresses with the domains of a rule."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 

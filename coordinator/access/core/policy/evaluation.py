@@ -11,12 +11,10 @@
   then by namespace, name and rule position.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from cloudless.coordinator.access.core.policy import cel
 from cloudless.coordinator.access.core.policy.conditions import Check, NotEvaluable, check_of
@@ -110,8 +108,8 @@ class _Compiled:
         )
 
 
-_AllowRule: TypeAlias = tuple[_Compiled, int, _Rule, Check]
-_PlacedRule: TypeAlias = tuple[_Compiled, int, _Rule]
+type _AllowRule = tuple[_Compiled, int, _Rule, Check]
+type _PlacedRule = tuple[_Compiled, int, _Rule]
 
 
 class _Plan:

@@ -3,8 +3,6 @@
 A rule costs nothing if the workload has no items of its kind.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, fields
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Limits a GPU count to the devices that the policies allow. Policies check a count of N as the devices 0 to N-1."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from cloudless.coordinator.access.core.policy.patterns import Patterns

@@ -1,10 +1,8 @@
 """Applies host grants to a decision, and writes the command that grants what an app lacks."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from cloudless.coordinator.access.core.policy.evaluation import Decision
 from cloudless.coordinator.core import topology
@@ -21,7 +19,7 @@ from cloudless.resources.volume.model import PersistentVolume
 KIND: Final = "hostgrant"
 _NODES_NAMED: Final = 5
 
-Workload: TypeAlias = tuple[Metadata, WorkloadSpec]
+type Workload = tuple[Metadata, WorkloadSpec]
 
 
 def grants_used(state: State, metadata: Metadata, spec: WorkloadSpec) -> tuple[NodeGrant, ...]:

@@ -3,8 +3,6 @@
 Two names of one image must normalize alike: a rule that denies `docker.io/library/x` also denies `x`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final

@@ -1,7 +1,5 @@
 """Compiles the text patterns and numeric ranges of policies, once, for repeated matching."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from cloudless.core.rules.policy import parse_range

@@ -4,8 +4,6 @@ Admission happens when a workload is written, and policies can change later. A w
 replicas, but gets no new ones until it or the policies change.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from cloudless.coordinator.access.core.policy import grants

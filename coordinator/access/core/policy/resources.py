@@ -1,7 +1,5 @@
 """Implements the resources condition, which checks container requests and limits, and the replica count."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 

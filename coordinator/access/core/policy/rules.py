@@ -1,7 +1,5 @@
 """Validates a policy: its manifest fields, its CEL expressions and its signature keys."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from cloudless.coordinator.access.core.policy import cel

@@ -1,7 +1,5 @@
 """Implements the security context condition, which checks each field of a container's security context."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

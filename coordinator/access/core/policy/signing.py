@@ -5,8 +5,6 @@ evaluates only the image name, and each assignment lists the keys that the node 
 rules, an image must satisfy every covering `deny` rule, and one accepting `allow` rule per scope.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 

@@ -5,8 +5,6 @@ strings, numbers and booleans are always present, with zero values if unset. An 
 `has()` tests.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import types
 import typing

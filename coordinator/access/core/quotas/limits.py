@@ -1,7 +1,5 @@
 """Finds a namespace's limits, and explains why a request exceeds them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

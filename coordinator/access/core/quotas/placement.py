@@ -1,7 +1,5 @@
 """Decides whether quotas allow one more replica of a workload."""
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import cached_property
 

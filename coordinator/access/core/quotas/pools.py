@@ -1,7 +1,5 @@
 """Reserves part of each fabric-wide limit for other namespaces, by the rule of `core.shares`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,10 +1,8 @@
 """Measures the use of quota resources: milli-CPUs, bytes and counts by resource name."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable
-from typing import Final, TypeAlias
+from typing import Final
 
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State, WorkloadKey, touched_since
@@ -22,7 +20,7 @@ from cloudless.resources.snapshotschedule.model import is_default
 from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volumesnapshot.model import SnapshotTrigger, VolumeRepository, VolumeSnapshot
 
-Use: TypeAlias = Counter[str]
+type Use = Counter[str]
 
 _OVER: Final = (ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED, ReplicaPhase.LOST)
 _OF_WORKLOADS: Final = frozenset((*model.OF_REPLICAS, model.WORKLOADS))

@@ -3,8 +3,6 @@
 The check compares the states before and after the entry, so it covers every command, including those of new kinds.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Mapping, Sequence

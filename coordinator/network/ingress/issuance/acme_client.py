@@ -3,8 +3,6 @@
 A step reads the order's state from the CA and keeps nothing, so it may be repeated, also by another coordinator.
 """
 
-from __future__ import annotations
-
 import contextlib
 import email.utils
 import functools
@@ -272,7 +270,7 @@ class AcmeClient:
             return messages.ExternalAccountBinding.from_data(
                 self._key.public_key(), config.eab_key_id, key, acme.directory
             )
-        except (OSError, ValueError):
+        except OSError, ValueError:
             raise AcmeFailure("acme.eab_key_file is unreadable", "put the CA's base64url HMAC key there") from None
 
     def _refusal(self, error: messages.Error, delay_ms: int) -> AcmeFailure:
@@ -292,7 +290,7 @@ class AcmeClient:
             if retry_after.isdigit():
                 return int(retry_after) * 1000
             return max(0, int(email.utils.parsedate_to_datetime(retry_after).timestamp() * 1000) - self._clock.now_ms())
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             return 0
 
 

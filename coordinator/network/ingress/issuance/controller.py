@@ -1,14 +1,12 @@
 """Carries out `decisions` on the leading coordinator, with one task for each host that needs work."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import importlib
 from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from types import ModuleType
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 from weakref import WeakValueDictionary
 
 import structlog
@@ -51,7 +49,6 @@ if TYPE_CHECKING:
     from cloudless.coordinator.network.ingress.issuance.acme_client import AcmeClient
     from cloudless.coordinator.network.ingress.issuance.dns01.solver import DnsSolver
 
-T = TypeVar("T")
 
 ATTEMPTS: Final = Counter(
     "cloudless_ingress_certificate_attempts_total",
@@ -442,7 +439,7 @@ class _Issuance:
         command = proposals.put_secret(self._backend.state, self._envelope, Metadata(name, NAMESPACE), type, data)
         return replace(command, history_max=min(command.history_max, 1))
 
-    async def _in_thread(self, work: Callable[[], T]) -> T:
+    async def _in_thread[T](self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._threads, work)
 
 

@@ -4,8 +4,6 @@ The retry schedule keeps within the limits of Let's Encrypt for one name and acc
 1,152 in a row, of which one a day is forgiven.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 from dataclasses import dataclass, field

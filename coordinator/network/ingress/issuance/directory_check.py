@@ -1,7 +1,5 @@
 """Checks that an ACME CA answers before it replaces a working one, so that a typing error ends no renewals."""
 
-from __future__ import annotations
-
 from cloudless.aio.clock import Clock
 from cloudless.coordinator.network.acme.choice import AcmeChoice
 from cloudless.coordinator.network.ingress.issuance.failure import AcmeFailure

@@ -1,7 +1,5 @@
 """Defines the error of a failed attempt to get a certificate by ACME."""
 
-from __future__ import annotations
-
 from typing import Final
 
 _TEXT_MAX: Final = 600

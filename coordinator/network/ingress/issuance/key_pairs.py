@@ -1,7 +1,5 @@
 """Validates a certificate chain and its key before ingress nodes get them. Both may come from a tenant."""
 
-from __future__ import annotations
-
 import ssl
 from dataclasses import dataclass, field
 from typing import Final

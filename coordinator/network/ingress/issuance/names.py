@@ -4,8 +4,6 @@ Members and HTTP clients trust that CA for coordinators and S3 gateways, and bro
 name. A tenant chooses the host of an ingress, so it gets neither those names nor public ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from urllib.parse import urlsplit

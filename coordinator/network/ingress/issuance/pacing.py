@@ -4,11 +4,9 @@ An order counts whether or not its validation succeeds. A namespace gets a share
 smaller pool too, which leaves the rest to renewals: a namespace gets a share of that, and an ingress a share of this.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 from cloudless.coordinator.network.ingress.issuance.decisions import Step
 from cloudless.coordinator.network.ingress.issuance.renewal_info import issue_time
@@ -24,7 +22,7 @@ _NAMESPACE_NEW_MAX: Final = room(NEW_NAMES_MAX, used=0, own=0)
 _LIMIT: Final = f"the fabric places at most {ORDERS_MAX} orders in 3 hours, renewals first"
 _REMEDY: Final = "wait, or remove hosts that need no certificate; this keeps the account within the CA's rate limit"
 
-_Counter: TypeAlias = tuple[str, ...]  # "all" or "new", then the namespace, then the ingress
+type _Counter = tuple[str, ...]  # "all" or "new", then the namespace, then the ingress
 
 
 class OrderPacer:

@@ -1,7 +1,5 @@
 """Applies a CA's renewal information (ARI, RFC 9773). Pure."""
 
-from __future__ import annotations
-
 import base64
 import zlib
 from dataclasses import dataclass
@@ -38,7 +36,7 @@ def parse(answer: Any, *, retry_after_ms: int) -> RenewalInfo:
     """Parses the CA's suggested renewal window. A malformed answer suggests nothing."""
     try:
         start, end = (datetime.fromisoformat(answer["suggestedWindow"][name].upper()) for name in ("start", "end"))
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         return RenewalInfo()
     if start.tzinfo is None or end.tzinfo is None or end <= start:
         return RenewalInfo()

@@ -1,7 +1,5 @@
 """Lists the images that a rollback or a later start needs. Nodes keep those that no registry can bring back."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache

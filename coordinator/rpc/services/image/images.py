@@ -1,7 +1,5 @@
 """Implements ImageService, which imports, lists, pulls and prunes the images on a node."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence

@@ -4,8 +4,6 @@ A node reports the names and the manifest of what it has imported, and may lie. 
 the image configs of the archive as it passes. A config has the digests of all layers, and so fixes the whole content.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import json

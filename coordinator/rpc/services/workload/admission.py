@@ -4,8 +4,6 @@ The command records the policy revision that admitted it. If the policies or the
 it is rejected and evaluated again. A retry of an accepted write gets the first result, even if policies have changed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from functools import partial

@@ -4,8 +4,6 @@ Each message is forwarded before the next is read, so backpressure works from en
 the channel closes and the node stops the operation.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from functools import partial
 from typing import Any, Final

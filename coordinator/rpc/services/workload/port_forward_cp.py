@@ -4,8 +4,6 @@ Like logs and exec, these use channels. Each message is forwarded before the nex
 end to end and the coordinator does not accumulate data.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

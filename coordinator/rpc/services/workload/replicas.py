@@ -1,7 +1,5 @@
 """Reads, watches and deletes replicas for WorkloadService."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 

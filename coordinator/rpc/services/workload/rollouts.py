@@ -1,7 +1,5 @@
 """Implements rollout control, revision history and manually started runs for WorkloadService."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from cloudless.api.v1 import control_pb2 as pb

@@ -1,7 +1,5 @@
 """Stops and starts several workloads of a namespace at once, for WorkloadService."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import control_pb2 as pb

@@ -1,7 +1,5 @@
 """Assembles WorkloadService from its mixins and declares its RPCs."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Final
 

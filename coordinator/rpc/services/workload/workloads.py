@@ -1,7 +1,5 @@
 """Writes, reads and watches workloads for WorkloadService."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Coroutine, Iterable

@@ -1,7 +1,5 @@
 """Repairs a standby with known damage from its volume's snapshots, before a failover puts it into service."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Decides where a volume's standby is kept, and when its next round begins."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Decides when a transfer starts, and its next step. The first volume of a transfer plans for all of them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

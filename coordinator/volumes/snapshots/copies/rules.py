@@ -1,7 +1,5 @@
 """Defines the conditions for the steps of a transfer. The planner waits for them, and apply checks them again."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from cloudless.coordinator.core.state import State

@@ -1,8 +1,6 @@
 """Builds the entry that starts a transfer, for a user or for the controller. One that is impossible has an
 `obstacle`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

@@ -1,8 +1,6 @@
 """Chooses the node for the new copies of a transfer: one with space for them all and room for all their replicas,
 which the placement rules of all their users permit."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple

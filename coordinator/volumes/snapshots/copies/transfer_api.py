@@ -1,7 +1,5 @@
 """VolumeTransferService."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -9,8 +9,6 @@ exchanges it with the old copy in one entry. Until then the old copy is untouche
 A direct transfer fills it in `rounds`, and takes a standby as the new copy if there is one; a failure keeps that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final
 

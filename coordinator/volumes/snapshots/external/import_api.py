@@ -1,7 +1,5 @@
 """Implements SnapshotImportService."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.api.v1 import snapshot_import_pb2 as pb

@@ -1,7 +1,5 @@
 """Validates and applies the import of a snapshot from an external bucket."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterator

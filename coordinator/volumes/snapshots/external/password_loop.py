@@ -1,7 +1,5 @@
 """Notices that the PASSWORD in the secret of an external destination has changed, for volumes and for buckets."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator

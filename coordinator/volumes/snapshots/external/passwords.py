@@ -1,7 +1,5 @@
 """Records whether the secret of an external repository still has the password that its snapshots need."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State

@@ -1,7 +1,5 @@
 """Implements AirflowService."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """Parses the bulk requests of `airflowctl KIND import`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any, Final
 

@@ -1,8 +1,6 @@
 """Serves the routes that clear a run or task instances. They name the steps of a rerun; the engine decides whether it
 is possible."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final

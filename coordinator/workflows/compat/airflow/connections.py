@@ -1,8 +1,6 @@
 """Serves the routes of connections, which are the keys of a secret. They can be written, and only their ids can be
 read."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any, Final

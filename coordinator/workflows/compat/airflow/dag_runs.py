@@ -1,7 +1,5 @@
 """Serves the routes of DAG runs."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Serves the routes for the details, versions, tags and statistics of DAGs."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from cloudless.api.v1 import airflow_pb2, workflow_pb2

@@ -1,7 +1,5 @@
 """Derives a run's task instances: one for each step, or for each item of a step that fans out. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Final

@@ -1,14 +1,12 @@
 """Reads query parameters and bodies as Airflow does, and filters, orders and pages the rows of small lists."""
 
-from __future__ import annotations
-
 import fnmatch
 import operator
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from cloudless.coordinator.rpc.gateway.foreign import Exchange
 from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal, invalid, unsupported
@@ -21,7 +19,7 @@ VALUES_MAX: Final = 32  # of one parameter
 TEXT_CHARS_MAX: Final = 256
 ALL: Final = "~"
 
-Parser: TypeAlias = Callable[[str, str], Sequence[Any]]  # from a parameter's name and one of its values
+type Parser = Callable[[str, str], Sequence[Any]]  # from a parameter's name and one of its values
 
 _BOOLEANS: Final = dict.fromkeys(("true", "1", "yes", "on"), True) | dict.fromkeys(("false", "0", "no", "off"), False)
 _is_integer = re.compile(r"[+-]?\d{1,9}", re.ASCII).fullmatch
@@ -50,7 +48,7 @@ def seconds(name: str, value: str) -> list[int]:
     """Parses a number of seconds, and returns it in milliseconds as a one-element list."""
     try:
         return [max(-(2**62), min(round(float(value) * 1000), 2**62))]
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise invalid("query", name, "float_parsing", "Input should be a valid number") from None
 
 
@@ -59,7 +57,7 @@ def time_ms(where: str, name: str, value: str) -> int:
     try:
         found = datetime.fromisoformat(value)
         return round((found if found.tzinfo else found.replace(tzinfo=UTC)).timestamp() * 1000)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise invalid(where, name, "datetime_from_date_parsing", "Input should be a valid datetime or date") from None
 
 

@@ -1,7 +1,5 @@
 """Builds errors in Airflow's form: `detail` is a text, or FastAPI's list of validation errors."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from cloudless.coordinator.rpc.gateway.foreign import Reply

@@ -1,7 +1,5 @@
 """Declares the routes below /airflow/{namespace}, and serves those that are about no DAG: login, version and health."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless import __version__
@@ -47,7 +45,7 @@ async def health(exchange: Exchange) -> Reply:
     try:
         await exchange.call(_WHO, control_pb2.WhoAmIRequest())
         status = "healthy"
-    except (Unavailable, DeadlineExceeded):
+    except Unavailable, DeadlineExceeded:
         status = "unhealthy"
     parts = {"scheduler": status, "triggerer": None, "dag_processor": None}
     others = {name: {"status": state, f"latest_{name}_heartbeat": None} for name, state in parts.items()}

@@ -1,7 +1,5 @@
 """Serves the routes of backfills, assets and pools."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
@@ -26,7 +24,7 @@ async def _call(exchange: Exchange, method: str, **fields: Any) -> Any:
     """Calls the named `TriggerService` method with a request built from the fields."""
     try:
         request = getattr(trigger_pb2, f"{method}Request")(namespace=exchange.namespace, **fields)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise invalid("body", "", "value_error", "A value is out of range") from None
     return await exchange.call(_TRIGGERS + method, request)
 

@@ -1,7 +1,5 @@
 """Searches the table of runs by the fields of an Airflow DAG run."""
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 

@@ -1,8 +1,6 @@
 """Serves the routes of variables, which are the keys of a config map. A key of the secret with the same name has
 precedence in tasks, so it is changed there. It cannot be read."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Reads a large XCom from the workspace of its namespace, as the caller: it needs the role of `cp`."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json
@@ -72,6 +70,6 @@ def _body(entry: dict[str, object], archive: bytes, as_text: bool) -> bytes:
         msgspec.json.decode(data, type=msgspec.Raw)
         if as_text:
             data = json.dumps(str(json.loads(data))).encode()
-    except (tarfile.TarError, ValueError, RecursionError):
+    except tarfile.TarError, ValueError, RecursionError:
         raise Refusal(422, f"The XCom's file in the volume {layout.VOLUME} is not JSON, or contains NaN") from None
     return b'%s,"value":%s}' % (json.dumps(entry)[:-1].encode(), data)

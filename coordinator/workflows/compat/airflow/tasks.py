@@ -1,7 +1,5 @@
 """Serves the routes of task instances, with their logs and XComs."""
 
-from __future__ import annotations
-
 import json
 from contextlib import aclosing
 from typing import Any, Final

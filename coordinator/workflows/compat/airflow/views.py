@@ -1,7 +1,5 @@
 """Builds the response bodies. A field for something that workflows do not have is null, or has Airflow's default."""
 
-from __future__ import annotations
-
 import uuid
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final

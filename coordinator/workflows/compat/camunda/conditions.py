@@ -1,8 +1,6 @@
 """Parses and evaluates a search filter's conditions: a value, or an object of operators such as `{"$in": [...]}`.
 Pure."""
 
-from __future__ import annotations
-
 import fnmatch
 import glob
 import operator

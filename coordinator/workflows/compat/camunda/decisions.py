@@ -1,7 +1,5 @@
 """Evaluates the newest version of a decision outside any process. Nothing is stored."""
 
-from __future__ import annotations
-
 import time
 import uuid
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Serves the topology and process definitions."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from typing import Any

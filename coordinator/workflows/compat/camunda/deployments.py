@@ -5,8 +5,6 @@ links to. Each decision and form is therefore also kept in a config map, for the
 stored processes that link to it get a new version.
 """
 
-from __future__ import annotations
-
 import email
 import hashlib
 from collections.abc import Iterator
@@ -112,7 +110,7 @@ def _read(content_type: str, data: bytes) -> _Deployment:
     """Parses a multipart body into a deployment, within its limits. Raises InvalidArgument."""
     try:
         given = _files(content_type, data)
-    except (ValueError, TypeError):  # the library raises these for malformed RFC 2231 parameters
+    except ValueError, TypeError:  # the library raises these for malformed RFC 2231 parameters
         raise InvalidArgument("a header of the multipart body is malformed", reason="BadValue") from None
     if not given:
         raise InvalidArgument("a deployment needs a .bpmn, .dmn or .form file", reason="BadResource")

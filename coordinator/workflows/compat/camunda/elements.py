@@ -1,7 +1,5 @@
 """Serves the searches of element instances and jobs."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """Reads the objects of a request. A field that the route does not name is refused, never ignored."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final

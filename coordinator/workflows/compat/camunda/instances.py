@@ -1,7 +1,5 @@
 """Serves process instances and their incidents."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import aclosing

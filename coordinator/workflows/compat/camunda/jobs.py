@@ -1,7 +1,5 @@
 """Serves jobs and messages. Camunda's `retries` counts the attempt that is under way too."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from cloudless.api.v1 import task_pb2 as pb

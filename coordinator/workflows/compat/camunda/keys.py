@@ -5,8 +5,6 @@ Other keys hold a run and a number within it: the token of a job, user task or e
 incident. Clients store keys, so this layout never changes.
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final
 

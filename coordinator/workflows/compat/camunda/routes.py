@@ -1,7 +1,5 @@
 """Declares the routes of Camunda 8's REST API, and builds its error body (RFC 9457)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.rpc.gateway.foreign import ForeignApi, ForeignRoute, Reply

@@ -1,11 +1,9 @@
 """Filters, sorts and pages the results of a search. A cursor is an offset."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from cloudless.coordinator.rpc.gateway.foreign import Exchange
 from cloudless.coordinator.workflows.compat.camunda import conditions, keys
@@ -14,7 +12,7 @@ from cloudless.coordinator.workflows.compat.camunda.fields import TENANT, Fields
 from cloudless.errors import InvalidArgument
 from cloudless.workflow.engine.values import json_values
 
-Item: TypeAlias = dict[str, Any]
+type Item = dict[str, Any]
 
 EXAMINED_MAX: Final = 10_000
 LIMIT: Final = 100

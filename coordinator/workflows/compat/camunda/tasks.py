@@ -1,7 +1,5 @@
 """Serves user tasks."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Any, Final
 

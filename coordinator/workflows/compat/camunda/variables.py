@@ -1,7 +1,5 @@
 """Serves the searches of variables."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Reads the open and ended steps of runs, for the searches that reach into history."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Reads the past writes of a dataset, with their quality checks, from the histories of the runs that are kept."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final

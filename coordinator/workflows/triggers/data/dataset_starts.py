@@ -4,8 +4,6 @@ A step that writes a dataset rewrites its CHANGE record. A workflow remembers th
 and one transaction starts a run and moves them. So no change is lost or counts twice, and several can share a run.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.state import State

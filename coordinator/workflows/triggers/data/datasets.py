@@ -1,7 +1,5 @@
 """Records the last write of each dataset, and reports datasets that are older than their `freshness`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

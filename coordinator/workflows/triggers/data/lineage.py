@@ -1,7 +1,5 @@
 """Builds the graph of datasets from the current versions: a step that reads one and writes another is an edge."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Final
 

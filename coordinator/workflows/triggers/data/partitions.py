@@ -5,8 +5,6 @@ record for each key of its own until that is READY. `dataset_starts` turns a REA
 moves is one transaction, so no key is lost or counts twice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Stabilizes recommended replica counts over time, and limits how fast the count changes."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

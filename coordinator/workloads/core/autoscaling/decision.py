@@ -1,7 +1,5 @@
 """Decides the replica count of one autoscaler's workload from a sample of its replicas' use."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Recommends a replica count from the work of a whole workload: its requests in flight, or its workflow steps."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Computes the replica count at which one metric would meet its target."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from fractions import Fraction

@@ -1,7 +1,5 @@
 """Relates autoscalers to the workloads that they scale."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from cloudless.coordinator.core.persistent import Map

@@ -16,8 +16,6 @@ trusted once it has run for `SURE_MS` without a jump, and due times count from t
 be the wrong one, and trusting it would repeat past runs.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.fabric_time import FAR_MS

@@ -4,8 +4,6 @@ Only the first start of a generation waits, and the first after a stop. Each dep
 generation, so a dependent that is updated together with it waits for the update.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final

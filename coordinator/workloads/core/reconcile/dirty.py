@@ -1,7 +1,5 @@
 """Finds the workloads that must be reconciled after a change."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from cloudless.coordinator.access.core.policy import grants

@@ -1,7 +1,5 @@
 """Lets a rolling update proceed without a spare GPU: one old replica at a time stops before its successor starts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from cloudless.coordinator.workloads.core.gpu_claims import GPUS

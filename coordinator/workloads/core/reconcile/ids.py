@@ -1,7 +1,5 @@
 """Generates replica ids: the workload's name plus five characters derived from a seed."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Container, Iterator

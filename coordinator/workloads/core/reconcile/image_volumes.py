@@ -1,7 +1,5 @@
 """Provides volumes for replicas that wait on their image's `VOLUME`s. See `cloudless.core.translated.image_volumes`."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.access.core.quotas.limits import storage_excess
 from cloudless.coordinator.core.commands import AmendGeneration
 from cloudless.coordinator.core.state import State

@@ -18,8 +18,6 @@ engine, which then deletes the job. Its run therefore ends here only if that rep
 suspended, the run's reason tells the engine whether another attempt could start.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from itertools import chain, islice, repeat

@@ -5,8 +5,6 @@ shut down gracefully, has just joined or has a record of short absences will pro
 fall silent together the fault is probably near the coordinators, and the rest could not take the load anyway.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from dataclasses import dataclass
 from typing import Final

@@ -5,8 +5,6 @@ the highest. An update goes from the highest number down to the partition. A rep
 replaced, because it may still run.
 """
 
-from __future__ import annotations
-
 from cloudless.coordinator.volumes.core import fencing
 from cloudless.coordinator.volumes.core.demand import VolumeDemand, volume_demand
 from cloudless.coordinator.volumes.core.inventory import has_volumes

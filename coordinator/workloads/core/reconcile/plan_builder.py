@@ -1,7 +1,5 @@
 """Builds a plan of bounded size, omitting entries that would change nothing."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass

@@ -8,8 +8,6 @@ anti-affinity cannot make two workloads chase each other.
 Without the annotation, a service is moved only to regain its spread (`scheduler.spread`).
 """
 
-from __future__ import annotations
-
 from typing import Final
 from zlib import crc32
 

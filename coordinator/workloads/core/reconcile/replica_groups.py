@@ -1,7 +1,5 @@
 """Groups a workload's replicas by condition, as input for the reconcilers."""
 
-from __future__ import annotations
-
 from bisect import insort
 from dataclasses import dataclass, field
 from operator import attrgetter

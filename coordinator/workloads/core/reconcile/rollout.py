@@ -9,8 +9,6 @@ Only a new maximum of available replicas counts as progress, so flapping replica
 waiting for a user, for a dependency, for a preparation or in a canary step's pause does not count.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

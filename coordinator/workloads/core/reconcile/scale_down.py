@@ -1,7 +1,5 @@
 """Selects which replicas of a service stop and when, keeping the required minimum available."""
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import cached_property
 from heapq import heapify, heappop, heappush

@@ -9,8 +9,6 @@ During a rollout, failed old replicas are recreated in the stable generation unt
 place. A version that never works therefore costs no availability, even with other failures.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from cloudless.coordinator.workloads.core.reconcile.gpu_handover import during_handover, hand_over

@@ -1,7 +1,5 @@
 """Reconciles services with ordinals or persistent volumes, whose replicas stop before their successors start."""
 
-from __future__ import annotations
-
 from cloudless.coordinator.core.state import spec_of_generation
 from cloudless.coordinator.volumes.core.inventory import has_volumes
 from cloudless.coordinator.workloads.core.reconcile.ordinals import plan_ordinals

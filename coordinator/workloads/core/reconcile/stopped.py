@@ -3,8 +3,6 @@
 Replicas that have exited stay, with their logs and exit codes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final
 

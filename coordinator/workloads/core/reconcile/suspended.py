@@ -1,7 +1,5 @@
 """Decides how long a run keeps a suspended replica (`records.suspension`), and when a copy may start beside it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

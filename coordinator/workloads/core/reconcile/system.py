@@ -5,8 +5,6 @@ A replica is bound to its node and never moves. An outdated replica is stopped f
 generation, unless a new-generation replica has just failed there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from cloudless.coordinator.workloads.core.reconcile.plan_builder import ENTRIES_MAX, PlanBuilder

@@ -1,7 +1,5 @@
 """Computes a service's desired replica count per generation at the current step of its rollout."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from cloudless.coordinator.workloads.core.reconcile.rollout import RolloutPosition, canary_replicas, step_of, stepwise

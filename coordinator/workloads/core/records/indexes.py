@@ -3,8 +3,6 @@
 A run stores sets of indexes as Kubernetes shows them, such as `0,2-4`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from itertools import groupby

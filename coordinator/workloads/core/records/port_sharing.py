@@ -5,8 +5,6 @@ start a replica next to the one that it replaces. Only the container image runti
 container on the host network, binds the port itself. Replicas of different workloads never share a port.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.workloads.core.records import resources

@@ -1,7 +1,5 @@
 """Compares workload priorities, for the preemption planner and for the state machine, which checks them again."""
 
-from __future__ import annotations
-
 from typing import Final
 
 PRIORITY_GAP: Final = 10  # a victim's priority is lower by at least this much

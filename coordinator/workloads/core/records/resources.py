@@ -1,7 +1,5 @@
 """Adds and compares resource amounts, and computes the reservation of one replica of a spec."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

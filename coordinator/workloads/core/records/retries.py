@@ -4,8 +4,6 @@ A job's run keeps that itself. For a step, the workflow engine writes it into an
 change while the job waits, and need no newer agent.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.failing import CRASH_LOOP

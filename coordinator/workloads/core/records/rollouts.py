@@ -5,8 +5,6 @@ plans. Only the reconciler (`ApplyPlan.rollout`) and users (`ControlRollout`) ch
 new generation, the record still describes the previous one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

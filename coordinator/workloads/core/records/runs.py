@@ -5,8 +5,6 @@ run, `succeeded` and `failed` count only the replicas that are already deleted, 
 a finished run they count all replicas. The same holds for the indexes of an indexed run, and `counted`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from typing import Final

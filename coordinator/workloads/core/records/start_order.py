@@ -1,7 +1,5 @@
 """Orders the workloads of one write so that each follows its dependencies."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from graphlib import CycleError, TopologicalSorter

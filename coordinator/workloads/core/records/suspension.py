@@ -3,8 +3,6 @@
 A suspended replica is kept, because it goes on when its device does. Meanwhile another copy may start elsewhere.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

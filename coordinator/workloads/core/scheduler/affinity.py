@@ -4,8 +4,6 @@
 each term's topology key, and updates them as it places replicas.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass

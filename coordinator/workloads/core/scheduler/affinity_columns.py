@@ -1,7 +1,5 @@
 """Evaluates affinity, anti-affinity and spread for all nodes at once, and updates the counts during placement."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

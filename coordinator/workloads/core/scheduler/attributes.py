@@ -4,8 +4,6 @@ A filter evaluates a value, not a node. With many nodes, each distinct value is 
 for every node that has it. The reasons are the same as with per-node evaluation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
 from typing import Final
 

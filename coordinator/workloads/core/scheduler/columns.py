@@ -1,7 +1,5 @@
 """Computes the score terms for all nodes at once, bit-identical to `score`."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Finds the nodes that match a spec, for workloads that run on every matching node."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import numpy as np

@@ -5,8 +5,6 @@ filter checks every node, so that explanations are complete: the first failure i
 others would block it next. Capacity and `affinity` depend on earlier placements and are checked after these.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Keeps a working copy of the nodes' free GPUs, for the replicas of one spec."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 import numpy as np

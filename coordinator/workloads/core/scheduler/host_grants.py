@@ -1,7 +1,5 @@
 """Builds the filters of a workload that uses a host grant: the grant's nodes, and their owners' consent."""
 
-from __future__ import annotations
-
 import shlex
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Evaluates node affinity: set-based conditions on a node's labels, with the rules of Kubernetes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ Otherwise a victim's replacement would take the partly freed capacity. The preem
 would preempt again indefinitely.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from cloudless.coordinator.core.state import State, WorkloadKey

@@ -1,7 +1,5 @@
 """Places the replicas of one workload, one by one, on a working copy of the nodes."""
 
-from __future__ import annotations
-
 from bisect import insort
 from collections.abc import Collection, Mapping
 from typing import Final

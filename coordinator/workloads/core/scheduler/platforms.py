@@ -1,7 +1,5 @@
 """Builds the filter that keeps replicas away from the platforms that one of their images lacks."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -5,8 +5,6 @@ violating `minAvailable` and stopping replicas with volumes alike, then prefers 
 and the youngest replicas.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from itertools import islice
 

@@ -1,7 +1,5 @@
 """Searches each node's victims for one workload in one state, for `preemption`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

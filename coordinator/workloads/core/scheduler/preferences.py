@@ -1,7 +1,5 @@
 """Defines soft constraints that depend on the node alone, and not on the replicas that are placed meanwhile."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any

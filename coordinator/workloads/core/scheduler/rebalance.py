@@ -1,7 +1,5 @@
 """Decides whether another node is now clearly better for a replica than its current one."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -4,11 +4,9 @@ A `Relations` belongs to one version of `state.workloads` and is persistent like
 the changed workloads, and the previous one stays valid.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import Ids, State, Touched, WorkloadKey, touched_since
@@ -17,14 +15,12 @@ from cloudless.core.model import WorkloadRecord
 from cloudless.core.spec import Affinity, AntiAffinity
 from cloudless.core.syntax.label_matching import meets_all, replica_labels
 
-Label: TypeAlias = tuple[str, str, str]  # (namespace, key, value)
-Repulsion: TypeAlias = tuple[int, AntiAffinity]  # (generation, required term about other workloads)
+type Label = tuple[str, str, str]  # (namespace, key, value)
+type Repulsion = tuple[int, AntiAffinity]  # (generation, required term about other workloads)
 
 _KEPT: Final = 4  # cached versions; forecasts alternate between several states
 
 _ANY: Final = ("", "")  # a label that every workload has in the indexes
-
-K = TypeVar("K")
 
 
 def by_labels(term: Affinity | AntiAffinity) -> bool:
@@ -138,7 +134,7 @@ def _first_labels(key: WorkloadKey, repulsions: Iterable[Repulsion]) -> list[Lab
     return [(key[0], *min(term.match_labels.items(), default=_ANY)) for _, term in repulsions if by_labels(term)]
 
 
-def _moved(index: Map[K, Ids], name: str, old: Iterable[K], new: Iterable[K]) -> Map[K, Ids]:
+def _moved[K](index: Map[K, Ids], name: str, old: Iterable[K], new: Iterable[K]) -> Map[K, Ids]:
     """Returns the index with `name` listed under the `new` keys instead of the `old` ones."""
     kept = dict.fromkeys(new)
     gone = [key for key in dict.fromkeys(old) if key not in kept]

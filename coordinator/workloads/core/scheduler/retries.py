@@ -5,8 +5,6 @@
 - A node that keeps failing what others complete gets no more, as long as any other node accepts such work.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from typing import Final

@@ -9,8 +9,6 @@ and then competes with the other terms.
 These functions score one node and are the definition; `columns` computes bit-identical results for all nodes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

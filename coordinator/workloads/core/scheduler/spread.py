@@ -1,7 +1,5 @@
 """Says which services are rebalanced to regain their spread, and which nodes may get a replica for that. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from functools import partial

@@ -5,14 +5,12 @@ caching columns on demand. The next version is derived from the changed nodes an
 sorted by node id.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice, zip_longest
 from operator import attrgetter
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import numpy as np
 import numpy.typing as npt
@@ -42,9 +40,6 @@ _STRETCH: Final = 256
 _VALUES_SPARE: Final = 1024  # how far a facet's values may outnumber the nodes before it is rebuilt
 # The usage fields that the columns read, other than the round trip.
 _CONDITION: Final = attrgetter("power_source", "battery_percent", "metered", "pressure")
-
-
-T = TypeVar("T")
 
 
 class Usages(dict[str, NodeUsage]):
@@ -336,7 +331,7 @@ class NodeTable:
         judged[NETWORK, rows] = 0.5 * judged[METERED, rows] + 0.5 * (rtts_ms / (rtts_ms + 4 * score.RTT_HALF_MS))
 
 
-def _stretches(items: Iterable[T]) -> Iterator[list[T]]:
+def _stretches[T](items: Iterable[T]) -> Iterator[list[T]]:
     """Splits the items into short lists. Most reports are unchanged, and comparing chunk by chunk touches each item
     once, while it is in the CPU cache."""
     rest = iter(items)

@@ -4,8 +4,6 @@ A bound volume pins the replica to its node. An unbound one needs lent disk spac
 replica is placed. It therefore prefers a stable node, and one that suits the other workloads that will use it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Reads the score weights from the settings."""
 
-from __future__ import annotations
-
 from cloudless.config import SchedulerConfig
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
 

@@ -1,7 +1,5 @@
 """Writes the base image with more layers as an archive, which both OCI tools and `docker load` read."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

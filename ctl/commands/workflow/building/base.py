@@ -1,7 +1,5 @@
 """Reads the base image from an OCI archive or the output of `docker save`. Nothing is unpacked or run."""
 
-from __future__ import annotations
-
 import json
 import re
 import tarfile

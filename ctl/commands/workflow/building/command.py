@@ -1,7 +1,5 @@
 """Defines the `workflow build` command."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Builds the images of DAG files, sends them to the nodes, and points the workflows at them."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import os

@@ -1,7 +1,5 @@
 """Builds the image of DAG files on a node, with the builder and the script of an app's build job."""
 
-from __future__ import annotations
-
 import os
 import tarfile
 from pathlib import Path, PurePosixPath
@@ -60,6 +58,6 @@ def _transport(archive: str) -> str:
     try:
         with tarfile.open(archive) as members:
             return "oci-archive" if "index.json" in members.getnames() else "docker-archive"
-    except (tarfile.TarError, EOFError):
+    except tarfile.TarError, EOFError:
         remedy = "save it again, plain or compressed with gzip"
         raise InvalidArgument(f"{archive} is not an image archive", reason="BadArchive", remedy=remedy) from None

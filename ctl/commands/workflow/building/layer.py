@@ -1,7 +1,5 @@
 """Installs requirements for the base image's Python, and packs them with the code. Equal files give an equal layer."""
 
-from __future__ import annotations
-
 import os
 import stat
 import tarfile

@@ -1,7 +1,5 @@
 """Imports stored projects again, from their images, and applies the result."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Fits the tasks of compiled DAGs to the fabric: the volume that they share, and their memory under a quota."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json

@@ -1,7 +1,5 @@
 """Defines the request that `solver` sends to `updater`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Changes DNS records through the APIs of providers, with dns-lexicon."""
 
-from __future__ import annotations
-
 import argparse
 import difflib
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Finds where a challenge's record belongs, and whether its name servers have it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Any, Final
@@ -64,7 +62,7 @@ class Lookup:
             for record in (await self._query(server, family))[:1]:
                 try:
                     answer, _ = await dns.asyncquery.udp_with_fallback(query, record.address, TIMEOUT_S, PORT)
-                except (dns.exception.DNSException, OSError, EOFError):
+                except dns.exception.DNSException, OSError, EOFError:
                     continue
                 if answer.flags & dns.flags.AA:
                     return [text for rrset in answer.answer if rrset.rdtype == dns.rdatatype.TXT for text in rrset]
@@ -79,6 +77,6 @@ class Lookup:
                     dns.nameserver.Do53Nameserver(*dns_address(address)) for address in self._resolvers
                 ]
             answer = await resolver.resolve(name, type, search=False, lifetime=3 * TIMEOUT_S)
-        except (dns.exception.DNSException, OSError):
+        except dns.exception.DNSException, OSError:
             return []
         return list(answer) if answer.canonical_name == answer.qname else []

@@ -4,8 +4,6 @@ A record is stored before it is created at the provider, and forgotten only afte
 clean up. It is stale once no order has its value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

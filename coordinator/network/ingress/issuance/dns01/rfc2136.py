@@ -1,7 +1,5 @@
 """Dynamic updates (RFC 2136), signed with TSIG. Lexicon's own provider takes no port, and ignores a refusal."""
 
-from __future__ import annotations
-
 import socket
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Creates, awaits and removes the TXT records of challenges, on the leader."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

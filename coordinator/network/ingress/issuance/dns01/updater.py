@@ -3,8 +3,6 @@
 It is a process because the providers' code sets no timeouts and logs credentials, and a deposed leader must stop it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import json

@@ -1,7 +1,5 @@
 """Formats scheduling decisions: a one-line summary of the obstacles, and the part of a decision that is stored."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

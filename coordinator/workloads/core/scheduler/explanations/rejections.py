@@ -1,7 +1,5 @@
 """Collects the filter results for all nodes, groups the rejections by reason and summarizes them in one line."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 

@@ -1,13 +1,11 @@
 """Suggests single changes that would make an unschedulable workload fit, each verified by the scheduler."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
-from typing import Final, TypeVar
+from typing import Final
 
 from cloudless.coordinator.core import topology
 from cloudless.coordinator.core.state import State
@@ -40,8 +38,6 @@ PRIORITY_MAX: Final = 100
 _MIB: Final = 2**20
 _PLENTY_BYTES: Final = 2**62
 _PORTS_TRIED: Final = 1000
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +123,7 @@ def _nodes(planner: Planner, filter_name: str) -> Iterator[Node]:
     return (planner.table.nodes[row] for row in planner.verdicts.only(filter_name).tolist())
 
 
-def _most_frequent(items: Iterator[T]) -> list[T]:
+def _most_frequent[T](items: Iterator[T]) -> list[T]:
     """Returns the `ALTERNATIVES_MAX` most frequent items, most frequent first. Ties keep their original order."""
     return [item for item, _ in Counter(items).most_common(ALTERNATIVES_MAX)]
 
@@ -273,7 +269,7 @@ def _relaxed_terms(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
                 )
 
 
-def _at(items: tuple[T, ...], index: int, item: T) -> tuple[T, ...]:
+def _at[T](items: tuple[T, ...], index: int, item: T) -> tuple[T, ...]:
     """Returns the tuple with the item at `index` replaced."""
     return (*items[:index], item, *items[index + 1 :])
 

@@ -1,28 +1,20 @@
-"""The persistent map of Python 3.14 and later behaves as a dict that is copied before each change."""
+"""The persistent map behaves as a dict that is copied before each change."""
 
 import copy
-import shutil
-import subprocess
-import sys
 from collections.abc import Mapping
-from pathlib import Path
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cloudless.coordinator.core import persistent, rpds_map
+from cloudless.coordinator.core.persistent import Map
 
 KEYS = st.sampled_from(["a", "b", "c", ("shop", "web"), ("shop", "db"), -1, -2])  # hash(-1) == hash(-2)
 STEPS = st.lists(st.tuples(st.booleans(), KEYS, st.none() | st.integers(0, 2)), max_size=20)
 
-# Up to Python 3.13 the second is `immutables.Map`, the reference.
-each_map = pytest.mark.parametrize("Map", [rpds_map.Map, persistent.Map], ids=["rpds", "in-use"])
 
-
-@each_map
 @given(steps=STEPS)
-def test_every_version_keeps_its_content(Map, steps):
+def test_every_version_keeps_its_content(steps):
     versions = [(Map(), {})]
     batch = Map[object, object]().mutate()
     for removes, key, value in steps:
@@ -46,35 +38,17 @@ def test_every_version_keeps_its_content(Map, steps):
         assert [held == other for other, _ in versions] == [expected == other for _, other in versions]
 
 
-@each_map
-def test_an_absent_key_differs_from_one_whose_value_is_none(Map):
+def test_an_absent_key_differs_from_one_whose_value_is_none():
     assert Map({"a": None}) != Map({"b": None})
 
 
-@each_map
-def test_a_write_that_changes_nothing_returns_the_same_map(Map):
+def test_a_write_that_changes_nothing_returns_the_same_map():
     held = Map({"a": (value := object())})
     assert held.set("a", value) is held
 
 
-@each_map
-def test_it_is_a_mapping_that_can_be_copied_and_updated(Map):
+def test_it_is_a_mapping_that_can_be_copied_and_updated():
     held = Map([("a", [1])])
     assert isinstance(held, Mapping)
     assert copy.deepcopy(held) == held
     assert dict(held.update({"b": [2]})) == {"a": [1], "b": [2]}
-
-
-def test_the_golden_logs_give_the_same_states_with_it(tmp_path):
-    """The gate runs on an earlier Python, so nothing else there builds a state from this map."""
-    shutil.copytree(Path(__file__).parents[3] / "golden/core", tmp_path, dirs_exist_ok=True)
-    program = """
-import runpy
-from cloudless.coordinator.core import persistent, rpds_map
-persistent.Map = rpds_map.Map
-from cloudless.coordinator.core.state import State
-assert isinstance(State.empty("a").nodes, rpds_map.Map)
-runpy.run_module("cloudless.testing.golden.logs", run_name="__main__")
-"""
-    done = subprocess.run([sys.executable, "-c", program, tmp_path], capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr[-2000:]
