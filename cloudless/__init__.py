@@ -2,6 +2,6 @@
 
 from cloudless import moved_modules
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 
 moved_modules.install()

@@ -1,4 +1,4 @@
-"""Times everyday `cloudlessctl` commands as whole processes, in turns with release 0.1.0.
+"""Times everyday `cloudlessctl` commands as whole processes, in turns with the last release.
 
 Both have compiled bytecode, use the same interpreter and libraries, and call the same coordinator. The first row
 is a lower bound: it only imports those libraries. Takes under a minute.
@@ -21,10 +21,10 @@ from pathlib import Path
 from cloudless.dev.bench import Report, sample, timed_ms
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.testing.fabric import running_fabric
-from cloudless.testing.last_release import V0_1
+from cloudless.testing.last_release import LAST
 
 # Each command, and its target ratio if it has one.
-COMMANDS = {"get nodes": 0.7, "get workloads": 0, "get services": 0, "logs one": 0, "apply -f one.yaml": 0}
+COMMANDS = {"get nodes": 1.0, "get workloads": 0, "get services": 0, "logs one": 0, "apply -f one.yaml": 0}
 LIBRARIES = """
 import gc, os; gc.disable()
 import cloudless.ctl.cli.preload
@@ -64,7 +64,7 @@ def compare(report: Report, fabric: LocalFabric, release: Path, command: str, ro
     ours, our_cpu = map(sample, zip(*runs[fabric.programs][1:], strict=True))
     limit = COMMANDS[command]
     bar = f"at most {limit}" if limit else ""
-    report.row(f"{command}: {V0_1.commit}", base)
+    report.row(f"{command}: {LAST.commit}", base)
     report.row(f"{command}: this tree", ours, base=base, bar=bar, met=ours.median <= limit * base.median)
     report.row(f"{command}: this tree, CPU", our_cpu, base=base_cpu)
 
@@ -73,8 +73,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=21)
     rounds = parser.parse_args().rounds
-    release = V0_1.compiled_programs()
-    report = Report("ctl", "cloudlessctl as a whole process; ratios are to release 0.1.0")
+    release = LAST.compiled_programs()
+    report = Report("ctl", f"cloudlessctl as a whole process; ratios are to release {LAST.version}")
     plan = AgentPlan(name="n1", index=1, runtimes=("process",))
     with (
         tempfile.TemporaryDirectory() as scratch,

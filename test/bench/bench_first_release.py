@@ -1,4 +1,4 @@
-"""Measures the build of a first release from empty caches, beside that of version 0.3, and a node's share of it.
+"""Measures the build of a first release from empty caches, beside that of the last release, and a node's share of it.
 
 The disk space is that of the caches, the build directory and the release, sampled each second. It needs PyPI,
 conda-forge and the git history, and takes about five minutes.
@@ -16,11 +16,10 @@ from pathlib import Path
 
 from cloudless.dev.bench import Report, sample
 from cloudless.release import checkout, metadata
-from cloudless.testing.last_release import V0_3
+from cloudless.testing.last_release import LAST
 
 HERE = metadata.this_architecture()
-OLD = f"import pathlib; from cloudless.release import checkout as c; c.ensure_release(pathlib.Path.cwd(), [{HERE!r}])"
-NEW = "from cloudless.release import building; building.ensure_release({!r}, for_servers=False)"
+BUILD = "from cloudless.release import building; building.ensure_release({!r}, for_servers=False)"
 
 
 def disk_mb(directory: Path) -> float:
@@ -57,7 +56,7 @@ def node_mb(release: Path, architecture: str) -> tuple[float, float]:
 
 
 def main() -> None:
-    report = Report("first_release", f"The first release, as ratios to version {V0_3.version}'s for {HERE}")
+    report = Report("first_release", f"The first release, as ratios to version {LAST.version}'s for {HERE}")
 
     def row(what: str, value: float, base: float, unit: str, bar: float = 0) -> None:
         met = value <= bar * base
@@ -66,9 +65,9 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as directory:
         old, new = Path(directory, "old"), Path(directory, "new")
         (old / "source").mkdir(parents=True)
-        V0_3.extract(old / "source")
+        LAST.extract(old / "source")
         sources_mb = disk_mb(old)
-        old_cpu_s, old_mb = build(old, OLD)
+        old_cpu_s, old_mb = build(old, BUILD.format([HERE]))
         old_mb -= sources_mb
         old_node = node_mb(old / "source/dist/latest", HERE)
         shutil.rmtree(old)
@@ -76,16 +75,16 @@ def main() -> None:
             (new / "source" / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(path, new / "source" / name)
         sources_mb = disk_mb(new)
-        cpu_s, mb = build(new, NEW.format([HERE]))
-        row(f"CPU for {HERE}", cpu_s, old_cpu_s, "s", 0.25)
-        row(f"Disk for {HERE}", mb - sources_mb, old_mb, "MB", 0.25)
-        more_cpu_s, mb = build(new, NEW.format(metadata.ARCHITECTURES))
+        cpu_s, mb = build(new, BUILD.format([HERE]))
+        row(f"CPU for {HERE}", cpu_s, old_cpu_s, "s", 1.1)
+        row(f"Disk for {HERE}", mb - sources_mb, old_mb, "MB", 1.1)
+        more_cpu_s, mb = build(new, BUILD.format(metadata.ARCHITECTURES))
         row("CPU for both architectures", cpu_s + more_cpu_s, old_cpu_s, "s")
         row("Disk for both architectures", mb - sources_mb, old_mb, "MB")
         for architecture in metadata.ARCHITECTURES:
             figures = node_mb(new / "cache/cloudless/release/dist/latest", architecture)
             for what, value, base in zip(("downloads", "installs"), figures, old_node, strict=True):
-                row(f"A node with {architecture} {what}", value, base, "MB", 0.4 if architecture == HERE else 0)
+                row(f"A node with {architecture} {what}", value, base, "MB", 1.1 if architecture == HERE else 0)
     report.write()
 
 

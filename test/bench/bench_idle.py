@@ -1,6 +1,6 @@
 """Idle cost of a coordinator and of agents that each run a replica: resident memory and share of one core.
 
-An agent of release 0.1.0 runs in the same fabric, on the same Python and libraries, as the base for memory.
+An agent of the last release runs in the same fabric, on the same Python and libraries, as the base for memory.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from cloudless.dev.bench import Report, cpu_s, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
 from cloudless.testing.fabric import running_fabric
-from cloudless.testing.last_release import V0_1
+from cloudless.testing.last_release import LAST
 
 ROOT = Path(__file__).parents[2]
 SETTLE_S = 22.0  # an agent releases its startup memory after 10 quiet seconds
@@ -69,14 +69,14 @@ def start_released(fabric: LocalFabric, plan: AgentPlan, programs: Path) -> None
     with mock.patch.object(fabric, "programs", programs):
         fabric.start_agent(plan)
     fabric.wait_for(lambda: plan.name in fabric.ready_nodes(), what="the release's node", process=f"agent-{plan.name}")
-    assert V0_1.commit in Path(f"/proc/{fabric.pid(f'agent-{plan.name}')}/maps").read_text()
+    assert LAST.commit in Path(f"/proc/{fabric.pid(f'agent-{plan.name}')}/maps").read_text()
 
 
 def main() -> None:
     argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter).parse_args()
     if reason := containerd.missing():
         sys.exit(f"this benchmark needs containers: {reason}")
-    release, programs, old = V0_1.commit, V0_1.compiled_programs(), AgentPlan(name="old", index=2)
+    release, programs, old = LAST.commit, LAST.compiled_programs(), AgentPlan(name="old", index=2)
     report = Report("idle", "Idle cost, one coordinator and agents with one running replica each")
     with (
         tempfile.TemporaryDirectory() as scratch,

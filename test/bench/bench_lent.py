@@ -1,6 +1,6 @@
 """Idle cost of the agent of a lent laptop that runs nothing: resident memory, and wake-ups of all its threads.
 
-A fabric of release 0.3.0 runs beside it, on the same Python and libraries, as the base.
+A fabric of the last release runs beside it, on the same Python and libraries, as the base.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from cloudless.dev import containerd
 from cloudless.dev.bench import Report, sample
 from cloudless.dev.fabric import AgentPlan
 from cloudless.testing.fabric import running_fabric
-from cloudless.testing.last_release import V0_3
+from cloudless.testing.last_release import LAST
 
 SETTLE_S = 30.0  # an agent releases its startup memory after 10 quiet seconds
 MEASURE_S = 60.0
@@ -42,13 +42,13 @@ def measure(report: Report, pids: dict[str, int]) -> None:
     private = {name: (info.rss - info.shared) / 2**20 for name, info in memory.items()}
     for kind in KINDS:
         for what, values, unit, ratio_max in (
-            ("memory", resident, "MiB", 0.6),
-            ("memory without files", private, "MiB", 0.6),
-            ("wake-ups", rates, "/s", 0.5),
+            ("memory", resident, "MiB", 1.1),
+            ("memory without files", private, "MiB", 1.1),
+            ("wake-ups", rates, "/s", 1.1),
         ):
             base, ours = (sample([values[f"{age}-{kind}"]], unit) for age in ("old", "new"))
             met = ours.median <= ratio_max * base.median
-            report.row(f"{kind}: {what} at {V0_3.commit}", base)
+            report.row(f"{kind}: {what} at {LAST.commit}", base)
             report.row(f"{kind}: {what}", ours, base=base, bar=f"at most {ratio_max}", met=met)
 
 
@@ -65,7 +65,7 @@ def main() -> None:
         sys.exit(f"this benchmark needs containers: {reason}")
     report, pids = Report("lent", "Idle cost of a lent node's agent"), {}
     with tempfile.TemporaryDirectory() as scratch, contextlib.ExitStack() as stack:
-        for age, prefix, programs in (("old", "10.203", V0_3.compiled_programs()), ("new", "10.204", None)):
+        for age, prefix, programs in (("old", "10.203", LAST.compiled_programs()), ("new", "10.204", None)):
             plans = [AgentPlan(kind, at + 1, runtimes=KINDS[kind], settings=LENT) for at, kind in enumerate(KINDS)]
             fabric = stack.enter_context(
                 running_fabric(

@@ -20,7 +20,7 @@ from pathlib import Path
 from cloudless.dev.bench import Report, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.testing.fabric import running_fabric
-from cloudless.testing.last_release import V0_3
+from cloudless.testing.last_release import LAST
 
 ROUNDS = int(os.environ.get("ROUNDS", "3"))
 CORES = len(os.sched_getaffinity(0))
@@ -144,10 +144,10 @@ def trivial_times(programs: Path | None) -> list[float]:
 
 
 def against_release(report: Report) -> None:
-    released = V0_3.compiled_programs()
+    released = LAST.compiled_programs()
     rounds = [(trivial_times(released), trivial_times(None)) for _ in range(ROUNDS)]
     for at, what in enumerate(("5,000 times echo", "the same beside a shared file of 1 GiB")):
-        ratio(report, what, "release 0.3", [(old[at], new[at]) for old, new in rounds], 1.1)
+        ratio(report, what, f"release {LAST.version}", [(old[at], new[at]) for old, new in rounds], 1.1)
 
 
 def main() -> None:

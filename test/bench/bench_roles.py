@@ -1,4 +1,4 @@
-"""Memory of all our processes on a node, by role, beside release 0.1.0. Needs root and HAProxy; takes 9 minutes.
+"""Memory of all our processes on a node, by role, beside the last release. Needs root and HAProxy; takes 9 minutes.
 
 Each version has a fabric with default settings: a plain node with one replica, a node that only holds chunks, and a
 node with all roles (chunks, S3 gateway, ingress, built-in worker). Both get the same use: an upload and a download with
@@ -41,7 +41,7 @@ from cloudless.dev.image import build_web_image
 from cloudless.resources.ingress.model import INGRESS_LABEL
 from cloudless.testing.addresses import free_port
 from cloudless.testing.fabric import WEB, running_fabric
-from cloudless.testing.last_release import V0_1
+from cloudless.testing.last_release import LAST
 from cloudless.testing.storage.storage_fabric import StorageFabric
 
 SIZES = [32 * 2**20] * 6 + [100_000] * 200
@@ -50,7 +50,7 @@ POOLED_S = 120  # the connections between nodes close after 90 s
 IDLE_S = 315  # the storage process and the worker stop after 5 min
 REST_S = 70
 NODES = {"all roles": "n1", "chunks only": "n2", "plain": "n3"}
-BARS = {"all roles": 0.6, "chunks only": 0.65, "plain": 1.1}
+BARS = {"all roles": 1.1, "chunks only": 1.1, "plain": 1.1}
 
 Figures = dict[str, float]
 
@@ -184,7 +184,7 @@ def side(number: int, programs: Path | None) -> Iterator[Side]:
 
 
 def compare(stage: str, old: Figures, new: Figures) -> None:
-    report = Report(f"roles_{stage.replace(' ', '_')}", f"Memory {stage}; ratios are to release {V0_1.commit}")
+    report = Report(f"roles_{stage.replace(' ', '_')}", f"Memory {stage}; ratios are to release {LAST.commit}")
     for what in old | new:
         base, ours = (sample([figures.get(what, 0.0)], "MiB") for figures in (old, new))
         bar = BARS.get(what.removesuffix(", RSS"), 0) if stage == "at rest" else 0
@@ -206,7 +206,7 @@ def main() -> None:
     argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter).parse_args()
     if reason := containerd.missing():
         sys.exit(f"this benchmark needs containers: {reason}")
-    released = V0_1.compiled_programs()
+    released = LAST.compiled_programs()
     with contextlib.chdir("/"), side(1, released) as old, side(2, None) as new:  # the release must not import this tree
         time.sleep(SETTLE_S)
         compare("before the burst", old.measure(), new.measure())

@@ -288,11 +288,13 @@ def test_one_command_makes_the_last_release_from_source_upgradable(machine: Mach
     release = building.ensure_release([metadata.this_architecture()])
     there = f"/srv/cloudless/{release.relative_to(ROOT.resolve())}"
     machine.environment |= RESOLVED
-    subprocess.run(["git", "archive", "-o", "build/last-release.tar", last_release.V0_1.commit], cwd=ROOT, check=True)
-    machine.run("tar", "-xf", "/srv/cloudless/build/last-release.tar", "--one-top-level=/tmp/cloudless")
+    archive = "build/last-release.tar.gz"
+    subprocess.run(["git", "archive", "--prefix=cloudless/", "-o", archive, last_release.COMMIT], cwd=ROOT, check=True)
+    machine.run("tar", "-xzf", f"/srv/cloudless/{archive}", "-C", "/tmp")
     machine.run("/tmp/cloudless/deployments/install", "--role", "coordinator")
     machine.run("cloudlessctl", "config", "import", "/var/lib/cloudless/coordinator/admin.yaml")
-    machine.run("sh", stdin="cd /tmp\n" + machine.run("cloudlessctl", "join", "pi-1").stdout)
+    line = machine.run("cloudlessctl", "join", "pi-1", "--archive", f"file:///srv/cloudless/{archive}").stdout
+    machine.run("sh", stdin=f"cd /var/tmp\n{line}")
     work = WORK.rpartition("---")[2]
     machine.run("cloudlessctl", "apply", "-f", "-", "--wait", stdin=work)
     kept = ("sh", "-c", "pgrep -xf '/.*/sleep 77002' && sha256sum /var/lib/cloudless/agent/identity/node.key")

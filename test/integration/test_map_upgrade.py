@@ -1,4 +1,4 @@
-"""A batch of release 0.3 across an upgrade, and each release's client with the other's fabric."""
+"""A batch of the last release across an upgrade, and each release's client with the other's fabric."""
 
 import os
 import subprocess
@@ -9,7 +9,7 @@ import pytest
 
 from cloudless.dev.fabric import AgentPlan
 from cloudless.testing.fabric import require_containerd, running_fabric
-from cloudless.testing.last_release import V0_3
+from cloudless.testing.last_release import LAST
 from cloudless.testing.waiting import until
 
 pytestmark = [pytest.mark.containerd, pytest.mark.soak, pytest.mark.timeout(600)]
@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.containerd, pytest.mark.soak, pytest.mark.timeout(600)
 
 def test_items_that_run_across_an_upgrade_have_their_results(tmp_path, monkeypatch):
     require_containerd()
-    old, new, node = V0_3.programs(), Path(sys.executable).parent, AgentPlan("node", 1)
+    old, new, node = LAST.programs(), Path(sys.executable).parent, AgentPlan("node", 1)
     (tmp_path / "project").mkdir()
     monkeypatch.chdir(tmp_path / "project")
     Path("job.sh").write_text('until [ $1 = c -o -e "$CLOUDLESS_BATCH/go" ]; do sleep 0.1; done; cp $1 $1.copy')
@@ -32,7 +32,7 @@ def test_items_that_run_across_an_upgrade_have_their_results(tmp_path, monkeypat
             words = [programs / "cloudlessctl", "map", *arguments]
             return subprocess.run(words, env=environment, capture_output=True, text=True, timeout=90).stderr
 
-        assert "cloudlessctl upgrade" in run(new, "a", "--", "cat")
+        assert "1 of 1 items done" in run(new, "a", "--", "cat")
         run(old, "a", "b", "--detach", *command)
         (started,) = until(lambda: list(fabric.directory.glob("**/i*-*-*/pid")), timeout_s=120)
         fabric.programs = new

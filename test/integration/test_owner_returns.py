@@ -11,7 +11,7 @@ import pytest
 
 from cloudless.dev.fabric import AgentPlan
 from cloudless.testing.fabric import running_fabric
-from cloudless.testing.last_release import V0_3
+from cloudless.testing.last_release import LAST
 from cloudless.testing.waiting import until
 
 NEW = Path(sys.executable).parent
@@ -36,7 +36,7 @@ def report(tmp_path):
 
 @pytest.mark.parametrize("release", ["this", pytest.param("last", marks=pytest.mark.soak)])
 def test_an_item_is_frozen_while_the_owner_is_back_and_keeps_the_host_awake_otherwise(tmp_path, report, release):
-    programs, keep_awake = NEW if release == "this" else V0_3.programs(), tmp_path / "keep-awake"
+    programs, keep_awake = NEW if release == "this" else LAST.programs(), tmp_path / "keep-awake"
     settings = {"host-report-file": str(tmp_path / "report.json"), "owner-idle": "10m", "owner-when-hot": "continue"}
     node = AgentPlan("guest", 1, runtimes=("process",), settings=settings)
     (tmp_path / "project").mkdir()

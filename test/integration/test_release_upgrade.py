@@ -1,4 +1,4 @@
-"""A running fabric of an earlier release is upgraded one member at a time, under writes."""
+"""A running fabric of the last release is upgraded one member at a time, under writes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from cloudless.dev.image import build_image
 from cloudless.errors import CloudlessError, DeadlineExceeded, Unavailable
 from cloudless.resources.configmap.model import ConfigMap
 from cloudless.testing.fabric import BOX, require_containerd, running_fabric
-from cloudless.testing.last_release import LAST, V0_1, V0_2
+from cloudless.testing.last_release import LAST
 
 pytestmark = [pytest.mark.containerd, pytest.mark.timeout(900)]
 
@@ -147,13 +147,9 @@ def test_the_version_is_newer_than_the_last_release():
     assert [int(part) for part in __version__.split(".")[:3]] > [int(part) for part in LAST.version.split(".")]
 
 
-EARLIER = [pytest.param(each, marks=pytest.mark.soak) for each in (V0_2, V0_1)]
-
-
-@pytest.mark.parametrize("release", [LAST, *EARLIER], ids=lambda each: each.version)
-def test_an_upgrade_under_writes_restarts_no_container_and_ends_with_equal_hashes(tmp_path, release):
+def test_an_upgrade_under_writes_restarts_no_container_and_ends_with_equal_hashes(tmp_path):
     require_containerd()
-    new, old = Path(sys.executable).parent, release.programs()
+    new, old = Path(sys.executable).parent, LAST.programs()
     files = {"manifests.yaml": MANIFESTS, "notes/compose.yaml": COMPOSE, "notes/data/db": "uploaded\n"}
     for name, text in files.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
@@ -175,7 +171,7 @@ def test_an_upgrade_under_writes_restarts_no_container_and_ends_with_equal_hashe
         ) as fabric,
         Client.from_context(config_file=fabric.context_file) as client,
     ):
-        assert fabric.status().version.startswith(f"{release.version}+")
+        assert fabric.status().version.startswith(f"{LAST.version}+")
         fabric.ctl("image", "import", str(tmp_path / "box.tar"))
         for command in applied:
             fabric.ctl(*command)

@@ -14,8 +14,8 @@ from typing import Final
 
 from cloudless.testing.missing import missing
 
-COMMIT: Final = "a1ce32a5"  # scripts/lint reads this line
-VERSION: Final = "0.3.0"
+COMMIT: Final = "c1774320f"  # scripts/lint reads this line
+VERSION: Final = "0.4.0"
 
 _ROOT: Final = Path(__file__).parents[2]
 
@@ -48,11 +48,8 @@ class Release:
             source.mkdir(parents=True, exist_ok=True)
             self.extract(source)
             (source / "extracted").touch()
-        code = (
-            "import pathlib, sys; from cloudless.release import checkout;"
-            "print(checkout.ensure_release(pathlib.Path.cwd(), sys.argv[1:]))"
-        )
-        command = [str(self.programs() / "python"), "-P", "-c", code, architecture]
+        code = "import sys; from cloudless.release import building;print(building.ensure_release(sys.argv[1:]))"
+        command = [str(self.programs() / "python"), "-c", code, architecture]  # it imports the source, and builds that
         return Path(subprocess.run(command, cwd=source, stdout=subprocess.PIPE, text=True, check=True).stdout.strip())
 
     def extract(self, directory: Path, *paths: str) -> None:
@@ -76,10 +73,7 @@ class Release:
 
 
 LAST: Final = Release(COMMIT, VERSION)
-V0_3: Final = Release("a1ce32a5", "0.3.0")  # the cost of a first release is a ratio to it
-V0_2: Final = Release("39f6cd2f", "0.2.0")
-# It has log schema 16 and no updater. Several performance targets are ratios to it.
-V0_1: Final = Release("669225ce", "0.1.0")
+TOO_OLD: Final = Release("a1ce32a5", "0.3.0")  # its fabrics are refused, and its agents only upgrade
 
 
 def _wheel(scratch: Path) -> Path:
