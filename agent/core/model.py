@@ -399,7 +399,7 @@ class AnnounceProbeFailure:
     detail: str
 
 
-type Operation = EnsureSandbox | StartContainer | StopContainer | RemoveSandbox
-type Check = RunProbe | RunPreStop
-type Announcement = AnnouncePhase | AnnounceEnd | AnnouncePreStop | AnnounceProbeFailure
-type Effect = Observe | Operation | Check | ReportStatus | ReportGone | SaveFacts | Announcement
+Operation = EnsureSandbox | StartContainer | StopContainer | RemoveSandbox
+Check = RunProbe | RunPreStop
+Announcement = AnnouncePhase | AnnounceEnd | AnnouncePreStop | AnnounceProbeFailure
+Effect = Observe | Operation | Check | ReportStatus | ReportGone | SaveFacts | Announcement
