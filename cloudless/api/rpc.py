@@ -2,8 +2,6 @@
 
 # ruff: noqa
 # fmt: off
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from cloudless.api.methods import Paged, Streaming, Unary

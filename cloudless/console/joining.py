@@ -12,7 +12,7 @@ from cloudless.console.exchange import Exchange, Form, answer, read_form
 from cloudless.core.nodes.node_ports import opens_node_ports
 from cloudless.core.rules.validation import validate_name
 from cloudless.errors import FailedPrecondition, InvalidArgument
-from cloudless.identity.join_line import host_lines_for, line_for
+from cloudless.identity.join_line import LINUX, lines_for
 from cloudless.release.join_limits import WITHOUT_PORTS, check_reachable, limits_of, ports_warning
 from cloudless.transcoding.messages import to_json
 
@@ -48,9 +48,9 @@ async def join(exchange: Exchange) -> web.Response:
         exposures = (await ask(exchange.api, "ListExposures", all_namespaces=True)).exposures
         if warning := ports_warning(exposures, "the device"):
             limits.append(f"{warning} To keep them closed there, give it the label {WITHOUT_PORTS}.")
-    line = line_for(made.jwt, node=form.node, archive=form.archive, download=made.download)
+    host_lines = lines_for(made, node=form.node, archive=form.archive)
+    line = host_lines.pop(LINUX)
     picture = await asyncio.to_thread(qr_code, line)
-    host_lines = {} if form.archive else host_lines_for(made.jwt, made.download, node=form.node)
     token = json.loads(to_json(made.token))
     return answer({"command": line, "hostCommands": host_lines, "qrCode": picture, "limits": limits, "token": token})
 

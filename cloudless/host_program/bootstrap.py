@@ -8,11 +8,12 @@ import functools
 import hashlib
 import io
 import zipfile
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
 from cloudless.host_program.home import ARCHIVE
-from cloudless.identity.join_line import MACOS, WINDOWS
+from cloudless.identity.join_line import MACOS, NO_RELEASE, WINDOWS
 
 PYTHON: Final = "3.14"
 _WHEELS: Final = "https://files.pythonhosted.org/packages"
@@ -50,9 +51,12 @@ _SHARED_MODULES: Final = ("errors.py", "identity/join_line.py")
 _HERE: Final = Path(__file__).parent
 
 
-def files_for(linux_sha256: str) -> dict[str, bytes]:
-    """Returns the files by name. `linux_sha256` is the digest of the script that the guest will download."""
+def files_for(linux_sha256: str, architectures: Sequence[str]) -> dict[str, bytes]:
+    """Returns the files by name. `linux_sha256` is the digest of the script that the guest will download, and
+    `architectures` are those that it can install."""
     values = {
+        "ARCHITECTURES": " ".join(architectures),
+        "NO_RELEASE": NO_RELEASE.format("$machine"),
         "ARCHIVE": ARCHIVE,
         "ARCHIVE_SHA256": hashlib.sha256(archive()).hexdigest(),
         "LINUX_SHA256": linux_sha256,

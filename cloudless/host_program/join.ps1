@@ -11,6 +11,9 @@ function Assert-Digest($Name, $Sha256) {
   }
 }
 
+$machine = if ($env:PROCESSOR_ARCHITECTURE -eq 'ARM64') { 'arm64' } else { 'amd64' }
+if (-not '@ARCHITECTURES@'.Contains($machine)) { throw "@NO_RELEASE@" }
+
 $directory = Join-Path $env:LOCALAPPDATA 'cloudless-host'
 $archive = Join-Path $directory '@ARCHIVE@'
 $environment = Join-Path $directory 'python'

@@ -8,6 +8,8 @@ check() { [ "$(shasum -a 256 <"$1")" = "$2  -" ] || fail "the download of $1 was
 [ "$(id -u)" != 0 ] || fail "run this command as yourself, without sudo"
 version=$(sw_vers -productVersion)
 [ "${version%%.*}" -ge 13 ] || fail "the guest needs macOS 13 or later, and this is $version"
+case $(uname -m) in arm64) machine=arm64 ;; *) machine=amd64 ;; esac
+echo @ARCHITECTURES@ | grep -q "$machine" || fail "@NO_RELEASE@"
 token=$(cat)
 home="$HOME/Library/Application Support/cloudless-host"
 requirements='@REQUIREMENTS@'

@@ -1,20 +1,23 @@
 """Builds the command that installs the agent and joins a machine to the fabric.
 
-If the fabric has a release, the command downloads a script from a coordinator, and checks it against a digest. The
-script has the digests of the release's files, and takes only the node's part of the bundle.
-The device trusts no certificate yet, so it does not verify TLS, and sends only a ticket for the download, never the
-join token.
+The short command fetches the full one from a coordinator. It pins that coordinator's TLS key, so its secret reaches no
+other server.
+
+The full command has the join token. It downloads a script from any coordinator, and checks it against a digest. The
+script has the digests of the release's files, and takes only the node's part of the bundle. These downloads do not
+verify TLS, so they send only a ticket, never the join token.
 
 On a Mac or a Windows PC, the script installs `cloudless.host_program`, which runs the command for Linux in a guest.
 
-`printf` and `echo` are shell builtins, so neither secret appears in a process's arguments.
+`printf` and `echo` are shell builtins, so no secret appears in a process's arguments.
 """
 
 from __future__ import annotations
 
+import base64
 import re
 import shlex
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
@@ -30,7 +33,12 @@ _FOLDER: Final = "cloudless"
 _CURL: Final = "curl -fgkK- --http1.1 --noproxy '*' --connect-timeout 9"
 _WGET: Final = "wget -qi- --no-proxy --no-check-certificate"
 
-# It fits into a QR code, so it is terse.
+# Every character counts here. wget comes first because it can fail silently, which leaves the diagnosis to curl.
+# `--no-check` is `--no-check-certificate`. Both programs enforce a pinned key although they ignore the certificate.
+_FETCH_PINNED: Final = (
+    "echo $u|wget -qi- -O- -t1 -T9 --no-proxy --no-check $@ 2>&-||echo url=$u|curl -fsSgk0K- -m9 -x '' $@"
+)
+_SHORT_FLAGS: Final = ("dedicated", "user", "new-identity")
 _DOWNLOADING: Final = (
     '(x(){{ echo "$1" >&2;exit 1;}};for a in {addresses};do u=https://$a{path};'
     f'if command -v curl >/dev/null;then s=$(echo "url=$u"|{_CURL} -sS);'
@@ -62,12 +70,19 @@ _ON_WINDOWS: Final = (
     "&([scriptblock]::Create($s)) $u $token @({arguments})}}"
 )
 _NO_DOWNLOAD: Final = "no intact download: the port is closed, or this command is used or expired"
+NO_RELEASE: Final = (
+    "the fabric has no release for {0} yet, so nothing was installed. "
+    "Run 'cloudlessctl join --arch {0}' where you got this command: it builds one, and prints a command for this device"
+)
 _SCRIPT: Final = f"""set -eu
 fail() {{ echo "$1" >&2; exit 1; }}
 [ "$(uname -s)" != Darwin ] || fail "this command is for Linux; 'cloudlessctl join --system macos' prints a Mac's"
-case $(uname -m) in x86_64) machine=amd64 ;; aarch64) machine=arm64 ;; *) machine=$(uname -m) ;; esac
-sums=$(echo "$sums" | grep " $machine/") ||
-  fail "the fabric has no release for $machine: 'cloudlessctl join' says which devices its command is for"
+case $(uname -m) in
+  x86_64) machine=amd64 ;;
+  aarch64) machine=arm64 ;;
+  *) fail "releases are for 64-bit x86 and ARM, and this is $(uname -m): see 'Without systemd' in docs/install.md" ;;
+esac
+sums=$(echo "$sums" | grep " $machine/") || fail "{NO_RELEASE.format("$machine")}"
 t=/var/tmp
 [ -w $t ] || t=${{TMPDIR:-/tmp}}
 d=$(mktemp -d "$t/cloudless.XXXXXX")
@@ -106,6 +121,44 @@ class Download:
     sha256: str
 
 
+def lines_for(
+    made: control_pb2.CreateTokenResponse,
+    *,
+    node: str = "",
+    archive: str = "",
+    dedicated: bool = False,
+    user: bool = False,
+    new_identity: bool = False,
+) -> dict[str, str]:
+    """Returns the shortest line for each system that can join with this token, whose pattern is `node` if that is set.
+    With an `archive`, or without a release, that is only Linux."""
+    flags = {"dedicated": dedicated, "new_identity": new_identity}
+    lines = {LINUX: line_for(made.jwt, node=node, archive=archive, user=user, download=made.download, **flags)}
+    if archive or not made.download.path:
+        return lines
+    lines |= host_lines_for(made.jwt, made.download, node=node, **flags)
+    if made.invitation.path:
+        given = [flag for flag, is_given in zip(_SHORT_FLAGS, (dedicated, user, new_identity), strict=True) if is_given]
+        lines |= {
+            LINUX: _short_line(made.invitation, given),
+            MACOS: _short_line(made.invitation, [MACOS, *given]),
+        }
+    return lines
+
+
+def _short_line(invitation: control_pb2.JoinInvitation, words: Sequence[str]) -> str:
+    """Returns the line that fetches and runs a full line. The coordinator reads `words` from the end of the path."""
+    path = "+".join((invitation.path, *words))
+    pin = "--pinnedpubkey sha256//" + base64.b64encode(bytes.fromhex(invitation.key_sha256)).decode()
+    if len(invitation.addresses) == 1:
+        url = shlex.quote(f"https://{invitation.addresses[0]}{path}")
+        fetch = f"u={url};s=$({_FETCH_PINNED})"
+    else:
+        addresses = shlex.join(invitation.addresses)
+        fetch = f"for a in {addresses};do u=https://$a{shlex.quote(path)};s=$({_FETCH_PINNED})&&break;done"
+    return f' (set -- {pin};{fetch};eval "${{s:?no download}}")'
+
+
 def line_for(
     jwt: str,
     *,
@@ -116,7 +169,7 @@ def line_for(
     new_identity: bool = False,
     download: Any = None,
 ) -> str:
-    """Returns the line for Linux. `download` is the `JoinDownload` message that came with the token; an `archive`
+    """Returns the full line for Linux. `download` is the `JoinDownload` message that came with the token; an `archive`
     overrides it. With neither, the line needs the source tree."""
     arguments = ["--role", "agent", *(["--name", node] if node else []), *(["--dedicated"] if dedicated else [])]
     arguments += [
@@ -141,9 +194,7 @@ def line_for(
 def host_lines_for(
     jwt: str, download: control_pb2.JoinDownload, *, node: str = "", dedicated: bool = False, new_identity: bool = False
 ) -> dict[str, str]:
-    """Returns the lines for MACOS and WINDOWS, or none if the `JoinDownload` message does not offer their scripts."""
-    if not (download.macos_sha256 and download.windows_sha256):
-        return {}
+    """Returns the full lines for MACOS and WINDOWS."""
     flags = {f"--name={node}": bool(node), "--dedicated": dedicated, "--new-identity": new_identity}
     arguments = [flag for flag, is_given in flags.items() if is_given]
     on_macos = _ON_MACOS.format(

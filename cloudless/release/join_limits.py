@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import control_pb2, exposure_pb2
 
 WITHOUT_PORTS: Final = f"{NODE_PORTS_LABEL}=false"
+_DEVICES: Final = {"amd64": "an x86-64 machine", "arm64": "an ARM device, such as a Raspberry Pi, a phone or a Mac"}
 
 
 def check_reachable(addresses: Iterable[str]) -> None:
@@ -30,8 +31,8 @@ def limits_of(download: control_pb2.JoinDownload) -> list[str]:
     limits = []
     if _are_loopback(download.addresses):
         limits.append("This command works only on the coordinator's computer: the fabric has only loopback addresses.")
-    if download.architectures and set(download.architectures) != set(ARCHITECTURES):
-        limits.append(f"This command works only on a device with {' or '.join(download.architectures)}.")
+    for other in sorted(set(ARCHITECTURES) - set(download.architectures)):
+        limits.append(f"For {_DEVICES[other]}, first run `cloudlessctl join --arch {other}`.")
     return limits
 
 

@@ -23,6 +23,7 @@ class Directory:
         self.own_enroll: tuple[str, ...] = ()
         self.own_member = ""  # empty: no member listener
         self.own_http = ""  # as it is bound; empty: no HTTP listener
+        self.own_key_sha256 = ""  # of the TLS key, which lasts as long as this process
         self._state = state
         self._seen: Any = None  # the coordinator map from which the cached results below were computed
         self._others: tuple[Coordinator, ...] = ()

@@ -34,6 +34,7 @@ from cloudless.coordinator.rpc.sightings import Sightings
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.usage.history import UsageHistory
+from cloudless.core.model import JoinToken
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.core.violations import Violation
@@ -106,6 +107,11 @@ class Backend:
     @property
     def state(self) -> State:
         return self.store.snapshot.state
+
+    def signed(self, token: JoinToken) -> str:
+        """Returns the JWT of a join token."""
+        root_sha256, endpoints = self.authority.pinned_root_sha256, self.enroll_addresses
+        return self.signer.sign(token, trust_domain=self.trust_domain, root_sha256=root_sha256, endpoints=endpoints)
 
     def write(self, command: Any, *, suffix: str = "") -> Awaitable[ApplyResult]:
         """Proposes a command for the current caller under the call's request id, and returns once it is durable and

@@ -1,13 +1,15 @@
 """Serves a release to `curl` and `wget` on a device that is about to enrol (see `cloudless.identity.join_line`).
 
+    GET /j/CODE[+macos][+FLAG...]                           the full join command, with the JWT
     GET /join/TOKEN_ID/RELEASES/TICKET/                     the script
     GET /join/TOKEN_ID/RELEASES/TICKET/FILE                 a file for a Mac or a Windows PC (`host_program.bootstrap`)
     GET /join/TOKEN_ID/RELEASES/TICKET/ARCHITECTURE/FILE    a file of that architecture's release
     GET /join/TOKEN_ID/RELEASES/TICKET/ARCHITECTURE/FILE/N  its first N bytes: the part of a bundle that a node needs
 
 The API listener hands over the connections that do not speak HTTP/2. The ticket is a MAC of the token's id and the
-releases. It is valid while the token is usable, and cannot enrol a device. Each connection serves one request, of which
-only the first line matters, so unauthenticated clients reach no HTTP parser.
+releases. It is valid while the token is usable, and cannot enrol a device. The code is the token's id and another MAC
+of it, and is as secret as the JWT. Each connection serves one request, of which only the first line matters, so
+unauthenticated clients reach no HTTP parser.
 """
 
 import asyncio
@@ -15,8 +17,9 @@ import base64
 import hashlib
 import hmac
 import re
+import shlex
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from http import HTTPStatus
 from typing import Any, Final
@@ -30,31 +33,27 @@ from cloudless.coordinator.releases.core import catalog
 from cloudless.coordinator.releases.core.losses import lost_releases
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.connections.sources import peer_name
+from cloudless.core.model import JoinToken
 from cloudless.errors import CloudlessError, NotFound, ResourceExhausted, TokenRefused
 from cloudless.host_program import bootstrap
-from cloudless.identity.join_line import MACOS, WINDOWS, script_for
-from cloudless.release.metadata import (
-    ARCHITECTURES,
-    FILE_BYTES_MAX,
-    INSTALLER,
-    ROOT,
-    TARGETS,
-    bundle_name,
-    version_order,
-)
+from cloudless.identity.join_line import MACOS, WINDOWS, host_lines_for, line_for, script_for
+from cloudless.release.metadata import ARCHITECTURES, FILE_BYTES_MAX, INSTALLER, ROOT, TARGETS, bundle_name
 
 BYTES_PER_S_MAX: Final = 32 * 2**20  # of all downloads together
 AT_ONCE_MAX: Final = 16
 AT_ONCE_PER_USE_MAX: Final = 2  # a retry may overlap a connection that has died
-REQUESTS_PER_USE_MAX: Final = 100  # an installation makes five
+REQUESTS_PER_USE_MAX: Final = 100  # an installation makes six
+# An invitation depends on one coordinator, whose key changes when it restarts. A lasting token gets the full command.
+INVITATION_TTL_MS_MAX: Final = 3_600_000
 
-_GUESTS_SINCE: Final = (0, 4)  # an older agent reads no reports of its host
 _HEAD_BYTES_MAX: Final = 8192
 _HEAD_TIMEOUT_S: Final = 10
 _STALL_S: Final = 60
 _REQUEST: Final = re.compile(
     r"GET /join/([\w-]{1,64})/([\w.+-]{1,128})/([\w-]{22})/([\w./-]{0,160}) HTTP/1\.[01]\r\n", re.ASCII
 )
+_INVITED: Final = re.compile(r"GET /j/(\w{1,32})([\w-]{22})((?:\+[a-z-]{1,16}){0,4}) HTTP/1\.[01]\r\n", re.ASCII)
+_TOKEN_PREFIX: Final = "jt-"  # noqa: S105 (of a token's id)
 _PREFIX: Final = re.compile(r"(.+)/(\d{1,10})", re.ASCII)
 _STATUS: Final[Mapping[type[CloudlessError], HTTPStatus]] = {
     TokenRefused: HTTPStatus.FORBIDDEN,
@@ -77,9 +76,20 @@ def offer(backend: Backend, token_id: str) -> control_pb2.JoinDownload | None:
         addresses=backend.api_addresses,
         path=f"/join/{token_id}/{ids}/{_ticket(backend, token_id, ids)}/",
         sha256=digests[""],
-        macos_sha256=digests.get(MACOS, ""),
-        windows_sha256=digests.get(WINDOWS, ""),
+        macos_sha256=digests[MACOS],
+        windows_sha256=digests[WINDOWS],
         architectures=[arch for arch, release in zip(ARCHITECTURES, current, strict=True) if release],
+    )
+
+
+def invite(backend: Backend, token: JoinToken) -> control_pb2.JoinInvitation | None:
+    """Returns where the short join command gets the full one, or None if the token lasts too long for that."""
+    if token.expires_at_ms - token.created_at_ms > INVITATION_TTL_MS_MAX:
+        return None
+    return control_pb2.JoinInvitation(
+        addresses=backend.directory.own_api,
+        path=f"/j/{token.id.removeprefix(_TOKEN_PREFIX)}{_code(backend, token.id)}",
+        key_sha256=backend.directory.own_key_sha256,
     )
 
 
@@ -125,15 +135,23 @@ class JoinDownloads:
 
     async def _respond(self, head: str, writer: asyncio.StreamWriter) -> None:
         """Checks a request's ticket, and sends the script or file. Raises CloudlessError only before it has written."""
+        if invited := _INVITED.match(head):
+            token_id, words = _TOKEN_PREFIX + invited[1], invited[3].split("+")
+            if not hmac.compare_digest(invited[2], _code(self._backend, token_id)):
+                raise TokenRefused("the join command is not valid", remedy="copy the whole command")
+            try:
+                line = self._full_line(token_id, words, writer)
+            except CloudlessError as error:  # curl and wget would not show the body of a refusal
+                line = f"echo {shlex.quote(str(error))} >&2; exit 1"
+            writer.write(_head(HTTPStatus.OK, len(line.encode())) + line.encode())
+            return
         if not (request := _REQUEST.match(head)):
             raise NotFound("this port serves gRPC, and the downloads of `cloudlessctl join`")
         token_id, ids, ticket, path = request.groups()
         backend, state = self._backend, self._backend.state
         if not hmac.compare_digest(ticket, _ticket(backend, token_id, ids)):
             raise TokenRefused("the download ticket is not valid", remedy="copy the whole command")
-        token = usable_token(state, token_id, now_ms=backend.clock.now_ms(), fresh="cloudlessctl join")
-        self._count(token_id, uses=token.max_uses, state=state)
-        self._admit(peer_name(writer.get_extra_info("peername")))
+        token = self._admitted(token_id, writer)
         files = _files(state, ids)
         if "/" not in path and (script := _scripts(files).get(path)):
             writer.write(_head(HTTPStatus.OK, len(script)) + script)
@@ -160,6 +178,26 @@ class JoinDownloads:
         finally:
             self._open -= Counter([token_id])
 
+    def _full_line(self, token_id: str, words: Sequence[str], writer: asyncio.StreamWriter) -> str:
+        """Returns the full join command for the fabric's present releases. Raises TokenRefused or NotFound."""
+        token = self._admitted(token_id, writer)
+        if (download := offer(self._backend, token_id)) is None:
+            raise NotFound("the fabric has no release for new devices", remedy="run `cloudlessctl join` again")
+        log.info("security.join_token_fetched", token=token_id, peer=peer_name(writer.get_extra_info("peername")))
+        jwt, node = self._backend.signed(token), "" if token.node_pattern == "*" else token.node_pattern
+        flags = {"dedicated": "dedicated" in words, "new_identity": "new-identity" in words}
+        if MACOS in words:
+            return host_lines_for(jwt, download, node=node, **flags)[MACOS]
+        return line_for(jwt, node=node, archive="", user="user" in words, download=download, **flags)
+
+    def _admitted(self, token_id: str, writer: asyncio.StreamWriter) -> JoinToken:
+        """Counts a request that has a valid ticket or code, and returns its token. Raises TokenRefused."""
+        state = self._backend.state
+        token = usable_token(state, token_id, now_ms=self._backend.clock.now_ms(), fresh="cloudlessctl join")
+        self._count(token_id, uses=token.max_uses, state=state)
+        self._admit(peer_name(writer.get_extra_info("peername")))
+        return token
+
     def _count(self, token_id: str, *, uses: int, state: State) -> None:
         """Counts a request of a token, and raises TokenRefused once it has had too many."""
         if self._requests[token_id] >= REQUESTS_PER_USE_MAX * uses:
@@ -177,8 +215,16 @@ class JoinDownloads:
 
 
 def _ticket(backend: Backend, token_id: str, ids: str) -> str:
-    """Returns a short HMAC that binds the download ids to the join token."""
-    mac = hmac.digest(backend.signer.derive("cloudless join downloads"), f"{token_id}/{ids}".encode(), "sha256")
+    return _mac(backend, purpose="cloudless join downloads", text=f"{token_id}/{ids}")
+
+
+def _code(backend: Backend, token_id: str) -> str:
+    return _mac(backend, purpose="cloudless join invitations", text=token_id)
+
+
+def _mac(backend: Backend, *, purpose: str, text: str) -> str:
+    """Returns 132 bits of an HMAC, as 22 characters."""
+    mac = hmac.digest(backend.signer.derive(purpose), text.encode(), "sha256")
     return base64.urlsafe_b64encode(mac).decode()[:22]
 
 
@@ -196,9 +242,8 @@ def _files(state: State, ids: str) -> dict[str, tuple[catalog.Release, str]]:
 def _scripts(files: Mapping[str, tuple[catalog.Release, str]]) -> dict[str, bytes]:
     """Returns the files that install these releases, by name. The script for Linux has the empty name."""
     linux = script_for({path: release.file(name).sha256 for path, (release, name) in files.items()})
-    if any(version_order(release.version) < _GUESTS_SINCE for release, _ in files.values()):
-        return {"": linux}
-    return {"": linux, **bootstrap.files_for(hashlib.sha256(linux).hexdigest())}
+    architectures = sorted({path.partition("/")[0] for path in files})
+    return {"": linux, **bootstrap.files_for(hashlib.sha256(linux).hexdigest(), architectures)}
 
 
 def _head(status: HTTPStatus, size_bytes: int) -> bytes:

@@ -41,6 +41,7 @@ from cloudless.identity.channel import (
     ServerCertificate,
     server_credentials,
 )
+from cloudless.identity.keys import load_key_pem, public_key_sha256
 from cloudless.identity.tls import accepting
 
 if TYPE_CHECKING:
@@ -148,6 +149,9 @@ class RpcServer:
             api=tuple(addresses.advertised(listen.advertise, self.api_address)),
             enroll=tuple(addresses.advertised(listen.advertise_enroll, self.enroll_address)),
             member=self._backend.directory.own_member,
+        )
+        self._backend.directory.own_key_sha256 = public_key_sha256(
+            load_key_pem(self._certificate.current.key_pem).public_key()
         )
         self._serve_api()
         self._serve_enrollment()

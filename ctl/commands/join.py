@@ -20,12 +20,13 @@ from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.node.resource import exact_node
 from cloudless.ctl.terminal import terminal
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
-from cloudless.identity.join_line import LINUX, MACOS, WINDOWS, host_lines_for, line_for
+from cloudless.identity.join_line import LINUX, MACOS, WINDOWS, lines_for
 from cloudless.release.join_limits import check_reachable, limits_of
-from cloudless.release.metadata import ARCHITECTURES
+from cloudless.release.metadata import ARCHITECTURES, this_architecture
 
 _BORDER_MODULES: Final = 2  # the standard asks for 4; readers manage with less, and terminals are small
 _PLACES: Final = {MACOS: "on a Mac, in Terminal", WINDOWS: "on Windows, in PowerShell"}
+_USUAL_ARCHITECTURE: Final = {MACOS: "arm64", WINDOWS: "amd64"}
 
 
 @command("join")
@@ -55,16 +56,22 @@ def join(
         Literal["linux", "macos", "windows"] | None,
         typer.Option("--system", help="Print only the command for this system. Android counts as linux."),
     ] = None,
+    arch: Annotated[
+        Literal["amd64", "arm64"] | None,
+        typer.Option("--arch", help="The machine's architecture.  [default: this computer's; arm64 for macos]"),
+    ] = None,
     format: options.DataOutput = "table",
 ) -> None:
     """Print a shell command that joins a machine to the fabric as a node.
 
     Run the command on that machine. It admits one node, named NODE or, by default, after its host name. It
-    downloads the fabric's release with curl or wget, and checks it against a digest. On a terminal, the command is
-    also shown as a QR code. For a machine that you reach over SSH, `machine add` is simpler.
+    downloads the fabric's release with curl or wget, and verifies it. On a terminal, the command is also shown as a QR
+    code. For a machine that you reach over SSH, `machine add` is simpler.
 
-    If the fabric lacks a release for amd64 or arm64, this computer first builds and uploads one. That needs the
-    fabric's release key and version. If the fabric has no release at all, no command is printed.
+    If the fabric lacks a release for the architecture, this computer first builds and uploads one. That needs the
+    fabric's release key and version. A Raspberry Pi or a phone needs --arch arm64.
+
+    The command works until the coordinator restarts. With a --ttl above 1h, you get a longer one that outlasts that.
 
     The command picks the best way that the device has: containers as root, containers without root, images under
     proot if the owner agrees, or only processes and modules. It also works in Termux.
@@ -73,10 +80,11 @@ def join(
     share one token. A pipe gets only the command for Linux, or that of --system.
 
     \b
-    cloudlessctl join pi-1 --zone garage
-    cloudlessctl join pi-1 | ssh pi-1 sh
+    cloudlessctl join
+    cloudlessctl join pi-1 --arch arm64 --zone garage
+    cloudlessctl join desk | ssh desk sh
 
-    The token reaches the installer through a pipe, so it does not appear in process listings. The command starts with
+    The command's secret and the token pass through pipes, so no process listing shows them. The command starts with
     a space, which keeps it out of most shell histories (HISTCONTROL=ignorespace, HIST_IGNORE_SPACE).
     """
     from cloudless.core.rules.validation import validate_name
@@ -89,30 +97,18 @@ def join(
         raise usage("--user works only for Linux: a Mac or a PC runs the agent in a guest", "leave out --user")
     request = request_for(node or "*", region=region, zone=zone, labels=labels, ttl=ttl, uses=1)
     if not archive:
-        _supply_release(app)
+        asked = arch or _USUAL_ARCHITECTURE.get(system or LINUX)
+        _supply_release(app, asked or this_architecture(), is_required=asked is not None)
     answer = rpc.CreateToken(app.client, request)
-    line = line_for(
-        answer.jwt,
-        node=node,
-        archive=archive,
-        dedicated=dedicated,
-        user=user,
-        new_identity=new_identity,
-        download=answer.download,
-    )
-    host_lines = host_lines_for(answer.jwt, answer.download, node=node, dedicated=dedicated, new_identity=new_identity)
-    lines = {LINUX: line} if archive else {LINUX: line, **host_lines}
-    if system and system not in lines:
-        rpc.RevokeToken(app.client, control_pb2.RevokeTokenRequest(id=answer.token.id))
-        raise FailedPrecondition(
-            "a Mac or a Windows PC can join only a fabric of version 0.4 or later", remedy="run `cloudlessctl upgrade`"
-        )
+    lines = lines_for(answer, node=node, archive=archive, dedicated=dedicated, user=user, new_identity=new_identity)
+    if system and system not in lines:  # the fabric has lost its release since the check above
+        raise FailedPrecondition("the fabric has no release for new devices", remedy="run this again")
     line = lines[system or LINUX]
     if node:
         _warn_if_taken(app, node, is_new_device=new_identity)
     published_ports.warn(app, "the new device", labels)
     for limit in () if archive else limits_of(answer.download):
-        app.note(f"warning: {limit}")
+        app.note(f"# {limit}")
     if format != "table":
         formats.print_data(app, format, {"command": line, "commands": lines, "token": formats.plain(answer.token)})
         return
@@ -136,22 +132,23 @@ def _warn_if_taken(app: App, node: str, *, is_new_device: bool) -> None:
     app.note(f"warning: node/{node} exists, so this command works {where}\nhint: give a new device another name")
 
 
-def _supply_release(app: App) -> None:
-    """Gives the fabric a release for every architecture, if it can. Raises CloudlessError if it then has none."""
+def _supply_release(app: App, architecture: str, *, is_required: bool) -> None:
+    """Gives the fabric a release for the architecture, if it can. Raises CloudlessError if it cannot, unless the
+    architecture is only a default and the fabric has a release for another."""
     upload.restore_lost(app)
     served = {
         arch for release in upload.current_releases(app, only_stored=True) for arch in supply.architectures_of(release)
     }
-    if not (missing := [arch for arch in ARCHITECTURES if arch not in served]):
+    if architecture in served or (served and architecture not in ARCHITECTURES):
         return
     try:
         check_reachable(rpc.ListCoordinators(app.client, control_pb2.ListCoordinatorsRequest()).api_addresses)
-        supply.add_architectures(app, missing, upload.current_releases(app))
+        supply.add_architectures(app, [architecture], upload.current_releases(app))
     except (CloudlessError, OSError) as error:
-        if served:
+        if served and not is_required:
             app.note(f"warning: the fabric has a release only for {', '.join(served)}, because {error}")
         elif isinstance(error, FailedPrecondition) and error.reason != "FabricOnLoopback":
-            what = f"the fabric has no release that a new device could install: {error.message}"
+            what = f"the fabric has no release that a new {architecture} device could install: {error.message}"
             raise FailedPrecondition(what, reason=error.reason, remedy=error.remedy) from None
         else:
             raise

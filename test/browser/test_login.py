@@ -100,7 +100,7 @@ def test_an_admin_adds_a_device(fabric, visits):
         return answer.value.status not in (503, 504)
 
     fabric.wait_for(created, what="the command", timeout_s=120, poll_s=1)
-    expect(dialog.get_by_role("figure", name="join command")).to_contain_text("--name cellar")
+    expect(dialog.get_by_role("figure", name="join command")).to_contain_text("--pinnedpubkey")
     status, refusal = fetch(page, "POST", "/console/join", '{"ttlMs": 86400000}')
     assert (status, refusal["error"]["reason"]) == (403, "CertificateRequired")
 

@@ -491,8 +491,9 @@ async def test_there_is_a_join_command_for_each_system(coordinator, tmp_path):
     with closing(App(environment={"CLOUDLESS_CONFIG": str(coordinator.admin_context)})) as app:
         await asyncio.to_thread(upload, app, tmp_path / "release", current=True)
     async with logged_in(coordinator, "coordinator", await coordinator.api_token((Role.ADMIN, "*"))) as admin:
-        lines = (await admin.json("POST", "/console/join", {"node": "air"}))["hostCommands"]
-        assert {system: "--name=air" in line for system, line in lines.items()} == {"macos": True, "windows": True}
+        made = await admin.json("POST", "/console/join", {"node": "air"})
+        lines = made["hostCommands"]
+        assert (len(made["command"]) < 300, "+macos" in lines["macos"], "--name=air" in lines["windows"]) == (True,) * 3
 
 
 async def test_the_join_command_comes_with_the_ports_that_it_opens(coordinator):

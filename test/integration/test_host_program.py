@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import secrets
 import subprocess
 from collections.abc import AsyncIterator, Iterator
 from contextlib import closing
@@ -65,7 +66,7 @@ async def test_a_mac_from_the_join_to_the_uninstall(mac: Mac, line: str, tmp_pat
     run, (name,) = tmp_path / "guest/run", set(mac.tools.names()) - {"cloudless"}
     arguments, token = (run / "installed").read_text().splitlines()
     assert arguments == "--role agent --name air --join-token-file -"
-    assert token in line
+    assert token.startswith("eyJ")
     assert token not in mac.calls()
     assert "/join/" not in mac.calls()
     assert "host_report_file: /run/cloudless-host/report.json" in (run / "../etc/cloudless/agent.yaml").read_text()
@@ -134,12 +135,15 @@ async def test_a_mac_that_cannot_join_is_told_why(mac: Mac, line: str, tmp_path:
         return done.stderr
 
     assert "nothing was installed" in await refusal(line)
+    served = bootstrap.files_for
     with monkeypatch.context() as patch:
-        patch.setattr(bootstrap, "PYTHON", "3.0")
+        patch.setattr(bootstrap, "files_for", lambda *given: served(*given) | {"macos": secrets.token_bytes()})
         assert "no intact download" in await refusal(AGREED + line)
     with monkeypatch.context() as patch:
-        served = bootstrap.files_for
-        patch.setattr(bootstrap, "files_for", lambda sha256: served(sha256) | {"host.pyz": b"altered"})
+        patch.setattr(bootstrap, "files_for", lambda sha256, _: served(sha256, ["amd64"]))
+        assert "Run 'cloudlessctl join --arch arm64'" in await refusal(AGREED + line)
+    with monkeypatch.context() as patch:
+        patch.setattr(bootstrap, "files_for", lambda *given: served(*given) | {"host.pyz": b"altered"})
         assert "host.pyz was altered" in await refusal(AGREED + line)
     assert list(mac.home.iterdir()) == []
 

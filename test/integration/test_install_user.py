@@ -130,7 +130,7 @@ def test_a_new_node_whose_namespaces_cannot_be_entered_runs_processes(fabric, us
 
 @pytest.mark.soak
 def test_a_refused_token_is_reported(fabric, user: OrdinaryUser) -> None:
-    made = json.loads(fabric.ctl("join", "other", "-o", "json").stdout)
+    made = json.loads(fabric.ctl("join", "other", "--ttl", "2h", "-o", "json").stdout)
     done = user.run("sh", stdin=made["command"].replace("--name other", "--name wrong"))
     assert done.returncode == 1
     assert "the agent does not start" in done.stderr

@@ -14,13 +14,14 @@ from typing import Any
 import pytest
 
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
+from cloudless.coordinator.releases.core import catalog
 from cloudless.coordinator.rpc import join_downloads
 from cloudless.core.model import Role
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.upgrade.upload import upload
 from cloudless.errors import TokenRefused
 from cloudless.identity.enrollment import check_admission
-from cloudless.identity.join_line import line_for
+from cloudless.identity.join_line import LINUX, lines_for
 from cloudless.release import metadata
 from cloudless.testing.addresses import free_port
 from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator
@@ -50,14 +51,14 @@ async def _token(c: RunningCoordinator, credentials: Any = None, **fields: Any) 
         return await control_pb2_grpc.TokenServiceStub(channel).CreateToken(control_pb2.CreateTokenRequest(**fields))
 
 
-async def _run(made: Any, tmp_path: Path, *programs: str) -> subprocess.CompletedProcess[str]:
+async def _run(made: Any, tmp_path: Path, *programs: str, **flags: bool) -> subprocess.CompletedProcess[str]:
     """On a device that has these programs. They log their arguments."""
     path = tmp_path / "-".join(("bin", *programs))
     path.mkdir(exist_ok=True)
     for name in (*BASICS, *programs):
         (path / name).write_text(f'#!/bin/sh\necho "$@" >>{tmp_path}/argv\nexec {shutil.which(name)} "$@"\n')
         (path / name).chmod(0o755)
-    line = line_for(made.jwt, node="pi", download=made.download)
+    line = lines_for(made, node="pi", **flags)[LINUX]
     environment = {"PATH": str(path), "https_proxy": f"http://127.0.0.1:{free_port()}"}  # which does not lead there
     options: dict[str, Any] = {"input": line, "env": environment, "capture_output": True, "text": True}
     return await asyncio.to_thread(subprocess.run, ["/bin/sh"], **options)
@@ -75,6 +76,52 @@ async def test_it_runs_the_installer_without_using_the_token(c: RunningCoordinat
     assert made.download.path not in arguments
     await c.node("pi", jwt=made.jwt)
     assert "used or expired" in (await _run(made, tmp_path, program)).stderr
+
+
+def _invited(c: RunningCoordinator) -> Any:
+    return _token(c, node_pattern="pi", ttl_ms=900_000)
+
+
+@pytest.mark.parametrize(("c", "program"), [("http2", "curl"), ("grpcio", "wget")], indirect=["c"])
+async def test_the_short_command_fetches_a_jwt_that_enrols_once(c: RunningCoordinator, tmp_path: Path, program) -> None:
+    made = await _invited(c)
+    done = await _run(made, tmp_path, program, dedicated=True, user=True, new_identity=True)
+    said, _, jwt = done.stdout.rpartition("|")
+    assert "--role|agent|--name|pi|--dedicated|--user|--new-identity|--join-token-file|-|" in said, done.stderr
+    assert done.stderr == ""
+    arguments = (tmp_path / "argv").read_text()
+    assert (made.invitation.path[-22:] in arguments, jwt in arguments) == (False, False)
+    await c.node("pi", jwt=jwt)
+    made.invitation.addresses.insert(0, c.enroll_address)  # which serves no downloads
+    again = await _run(made, tmp_path, program)
+    assert (again.returncode, "is used up" in again.stderr, again.stdout) == (1, True, "")
+
+
+@pytest.mark.parametrize("program", ["curl", "wget"])
+async def test_the_short_command_sends_its_secret_only_to_the_pinned_key(c, tmp_path, monkeypatch, program) -> None:
+    requests = []
+    respond = join_downloads.JoinDownloads._respond
+    monkeypatch.setattr(join_downloads.JoinDownloads, "_respond", lambda *call: requests.append(call) or respond(*call))
+    made, other = await _invited(c), await _invited(c)
+    made.invitation.key_sha256 = "0" * 64
+    done = await _run(made, tmp_path, program)
+    assert (done.returncode != 0, "no download" in done.stderr, requests) == (True, True, [])
+    ticket = other.download.path.split("/")[-2]  # which an eavesdropper can get
+    for wrong in (ticket, made.invitation.path[-22:]):
+        other.invitation.path = other.invitation.path[:-22] + wrong
+        done = await _run(other, tmp_path, program)
+        assert (done.returncode != 0, done.stdout) == (True, "")
+    assert len(requests) == 2
+
+
+async def test_another_architecture_is_told_what_to_run_and_keeps_its_token(c, tmp_path: Path, monkeypatch) -> None:
+    made, here = await _invited(c), metadata.this_architecture()
+    with monkeypatch.context() as patch:
+        current = catalog.current
+        patch.setattr(catalog, "current", lambda state, arch, lost: None if arch == here else current(state, arch))
+        refused = await _run(made, tmp_path, "curl")
+    assert (refused.returncode, f"Run 'cloudlessctl join --arch {here}'" in refused.stderr) == (1, True)
+    await c.node("pi", jwt=(await _run(made, tmp_path, "curl")).stdout.rpartition("|")[2])
 
 
 async def test_it_downloads_only_the_nodes_part(c: RunningCoordinator, tmp_path: Path) -> None:
@@ -141,4 +188,4 @@ async def test_a_release_that_a_recovery_has_lost_is_not_offered(c, tmp_path, mo
     if is_kept:
         shutil.copytree(tmp_path / "release", tmp_path / "dist" / metadata.load(tmp_path / "release").id)
     joined = await in_thread(c.admin_context, "join")
-    assert ("/join/" in joined.out, joined.code == 0, stored.exists()) == (is_kept,) * 3, joined.err
+    assert ("/j/" in joined.out, joined.code == 0, stored.exists()) == (is_kept,) * 3, joined.err

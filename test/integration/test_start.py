@@ -76,9 +76,9 @@ def hosts():
         yield made
 
 
-def of_another_fabric(line):
-    """Returns the join line's token with the fingerprint of another root."""
-    header, claims, signature = re.search(r"eyJ[\w.-]+", line)[0].split(".")
+def of_another_fabric(token):
+    """Returns the join token with the fingerprint of another root."""
+    header, claims, signature = token.strip().split(".")
     changed = json.loads(base64.urlsafe_b64decode(claims + "==")) | {"ca": "0" * 64}
     return f"{header}.{base64.urlsafe_b64encode(json.dumps(changed).encode()).decode().rstrip('=')}.{signature}"
 
@@ -122,7 +122,8 @@ def test_two_laptops_become_a_pool_that_stops_and_starts_again(hosts, tmp_path):
     assert agent & second.processes()
 
     release_of_checkout(newer := second.user.directory / "newer", key)
-    second.user.write(second.user.home / "token", of_another_fabric(line))
+    token = first.type("cloudlessctl node token create").stdout
+    second.user.write(second.user.home / "token", of_another_fabric(token))
     current = second.user.home / ".local/lib/cloudless-agent/current"
     installed = current.resolve()
     refusal = second.type(f"sh {newer}/install --role agent --user --join-token-file token", status=1).stderr

@@ -125,14 +125,26 @@ class CreateTokenRequest(_message.Message):
     def __init__(self, node_pattern: _Optional[str] = ..., region: _Optional[str] = ..., zone: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., ttl_ms: _Optional[int] = ..., max_uses: _Optional[int] = ...) -> None: ...
 
 class CreateTokenResponse(_message.Message):
-    __slots__ = ("token", "jwt", "download")
+    __slots__ = ("token", "jwt", "download", "invitation")
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     JWT_FIELD_NUMBER: _ClassVar[int]
     DOWNLOAD_FIELD_NUMBER: _ClassVar[int]
+    INVITATION_FIELD_NUMBER: _ClassVar[int]
     token: _types_pb2.JoinToken
     jwt: str
     download: JoinDownload
-    def __init__(self, token: _Optional[_Union[_types_pb2.JoinToken, _Mapping]] = ..., jwt: _Optional[str] = ..., download: _Optional[_Union[JoinDownload, _Mapping]] = ...) -> None: ...
+    invitation: JoinInvitation
+    def __init__(self, token: _Optional[_Union[_types_pb2.JoinToken, _Mapping]] = ..., jwt: _Optional[str] = ..., download: _Optional[_Union[JoinDownload, _Mapping]] = ..., invitation: _Optional[_Union[JoinInvitation, _Mapping]] = ...) -> None: ...
+
+class JoinInvitation(_message.Message):
+    __slots__ = ("addresses", "path", "key_sha256")
+    ADDRESSES_FIELD_NUMBER: _ClassVar[int]
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    KEY_SHA256_FIELD_NUMBER: _ClassVar[int]
+    addresses: _containers.RepeatedScalarFieldContainer[str]
+    path: str
+    key_sha256: str
+    def __init__(self, addresses: _Optional[_Iterable[str]] = ..., path: _Optional[str] = ..., key_sha256: _Optional[str] = ...) -> None: ...
 
 class JoinDownload(_message.Message):
     __slots__ = ("addresses", "path", "sha256", "architectures", "macos_sha256", "windows_sha256")

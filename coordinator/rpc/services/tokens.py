@@ -51,7 +51,9 @@ class Tokens(BaseHandlers):
                 remedy="ask for such a token, or use a context with a client certificate",
             )
         stored, jwt = await issue_join_token(backend, token)
-        return pb.CreateTokenResponse(token=stored, jwt=jwt, download=join_downloads.offer(backend, token.id))
+        download = join_downloads.offer(backend, token.id)
+        invitation = join_downloads.invite(backend, token) if download else None
+        return pb.CreateTokenResponse(token=stored, jwt=jwt, download=download, invitation=invitation)
 
     async def ListTokens(self, request: pb.ListTokensRequest, context: object) -> pb.ListTokensResponse:
         snapshot = self._backend.store.snapshot
@@ -72,13 +74,7 @@ async def issue_join_token(backend: Backend, token: JoinToken) -> tuple[types_pb
     await backend.write(CreateToken(token=token))
     # A retry with the same request id finds the first token, and signs the same claims.
     stored = backend.state.tokens.get(token.id, token)
-    jwt = backend.signer.sign(
-        stored,
-        trust_domain=backend.trust_domain,
-        root_sha256=backend.authority.pinned_root_sha256,
-        endpoints=backend.enroll_addresses,
-    )
-    return to_proto(stored, types_pb2.JoinToken), jwt
+    return to_proto(stored, types_pb2.JoinToken), backend.signed(stored)
 
 
 SERVICER: Final = Servicer(

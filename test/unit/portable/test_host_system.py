@@ -119,5 +119,6 @@ def test_the_stock_shell_parses_the_script():
     else:
         parse = "$null = [scriptblock]::Create([Console]::In.ReadToEnd())"
         shell, script = ["powershell.exe", "-NoProfile", "-Command", parse], "windows"
-    done = subprocess.run(shell, input=bootstrap.files_for("0" * 64)[script], capture_output=True, check=False)
+    text = bootstrap.files_for("0" * 64, ["amd64"])[script]
+    done = subprocess.run(shell, input=text, capture_output=True, check=False)
     assert (done.returncode, done.stderr) == (0, b"")

@@ -28,6 +28,8 @@ from cloudless.testing.ctl import Ctl
 from cloudless.testing.missing import require_program
 from cloudless.testing.releases import divide, tiny_release
 
+HERE = metadata.this_architecture()
+(OTHER,) = set(metadata.ARCHITECTURES) - {HERE}
 # A stand-in for the installer.
 TELLS = '#!/bin/sh\nprintf "%s|" "$0" "$@"; cat\n'
 
@@ -85,25 +87,29 @@ def test_a_fabric_without_a_release_gets_one_before_its_command(ctl: Ctl, laptop
     assert (ctl("join", "--ttl", "soon").code, laptop) == (2, [])
     for _ in range(2):
         shown = ctl("join")
-        assert ("/join/" in shown.out, "deployments/install" in shown.out) == (True, False), shown.err
-    assert laptop == [(["amd64", "arm64"], False)]
+        assert ("/j/" in shown.out, "deployments/install" in shown.out) == (True, False), shown.err
+    assert laptop == [([HERE], False)]
+    assert f"first run `cloudlessctl join --arch {OTHER}`" in shown.err
 
 
 @pytest.mark.parametrize("light", [True, False])
 def test_the_other_architecture_is_built_like_the_first(ctl: Ctl, laptop, tmp_path: Path, *, light: bool) -> None:
-    give(ctl, release(tmp_path / "first", ["amd64"], key=tmp_path / "key.json", light=light))
-    assert "only on a device with" not in ctl("join").err
-    assert laptop == [(["arm64"], not light)]
+    give(ctl, release(tmp_path / "first", [HERE], key=tmp_path / "key.json", light=light))
+    assert (ctl("join").code, laptop) == (0, [])
+    assert "first run" not in ctl("join", "--arch", OTHER).err
+    assert laptop == [([OTHER], not light)]
 
 
 @pytest.mark.parametrize(
     ("key", "built", "cause"), [("other.json", "", "release key is not in"), ("key.json", "0.0.1+1", "version 0.0.1+1")]
 )
 def test_a_command_for_one_architecture_says_so(ctl: Ctl, laptop, tmp_path: Path, key, built, cause) -> None:
-    give(ctl, release(tmp_path / "first", ["amd64"], key=tmp_path / key, built=built))
+    give(ctl, release(tmp_path / "first", [OTHER], key=tmp_path / key, built=built))
     shown = ctl("join")
-    assert (shown.code, laptop, "/join/" in shown.out) == (0, [], True)
-    assert (cause in shown.err, "only on a device with amd64" in shown.err) == (True, True), shown.err
+    assert (shown.code, laptop, "/j/" in shown.out) == (0, [], True)
+    assert (cause in shown.err, f"--arch {HERE}" in shown.err) == (True, True), shown.err
+    refused = ctl("join", "--arch", HERE)
+    assert (refused.code != 0, refused.out, cause in refused.err) == (True, "", True)
     assert (tmp_path / "key.json").exists() == (key == "key.json")
 
 
@@ -111,7 +117,7 @@ def test_no_node_gets_another_version_than_its_coordinators(ctl: Ctl, control: C
     monkeypatch.setattr(supply, "__version__", "99.0.0")
     refused = ctl("join", "-o", "json")
     assert (refused.code != 0, "command" in refused.out, control.tokens, laptop) == (True, False, {}, [])
-    assert "no release that a new device could install" in refused.out + refused.err
+    assert f"no release that a new {HERE} device could install" in refused.out + refused.err
 
 
 def test_a_server_gets_the_c_extensions_and_only_the_nodes_part(ctl: Ctl, laptop, tmp_path, monkeypatch) -> None:
@@ -131,15 +137,22 @@ def test_a_server_gets_the_c_extensions_and_only_the_nodes_part(ctl: Ctl, laptop
         whole.check_file(copied)
 
 
-def test_join_command_has_the_token(ctl: Ctl, control: Control, laptop) -> None:
-    shown = ctl("join", "pi-1", "--zone", "garage")
+@pytest.mark.parametrize("system", ["linux", "macos"])
+def test_the_command_has_fewer_than_300_characters(ctl: Ctl, laptop, system: str) -> None:
+    line = ctl("join", "a-node-with-a-long-name", "--dedicated", "--label", "a=b", "--system", system).out.rstrip()
+    longest, count = re.subn(r"https://[^/]+", "https://192.168.100.200:8443", line)
+    assert (count, len(longest) < 300, line[0]) == (1, True, " ")
+
+
+def test_a_lasting_command_has_the_token(ctl: Ctl, control: Control, laptop) -> None:
+    shown = ctl("join", "pi-1", "--zone", "garage", "--ttl", "2h")
     # a leading space keeps the line out of the shell's history, if so configured
     assert (shown.code, shown.out[0], shown.out.count("\n")) == (0, " ", 1)
     (token,) = re.findall(r"printf %s (eyJ[\w.-]+)", shown.out)
     (made,) = control.tokens.values()
     assert token_id(token) == made.id
     assert (made.node_pattern, made.zone, made.max_uses) == ("pi-1", "garage", 1)
-    assert made.expires_at_ms - made.created_at_ms == 15 * 60_000
+    assert made.expires_at_ms - made.created_at_ms == 2 * 3_600_000
 
 
 @pytest.mark.parametrize("name", ["pi-*", "-", "Pi"])
@@ -172,20 +185,16 @@ def test_a_terminal_that_is_wide_enough_shows_a_qr_code() -> None:
 
 def test_a_terminal_shows_a_command_for_each_system_and_a_pipe_gets_one(ctl: Ctl, laptop, monkeypatch) -> None:
     piped = ctl("join", "air")
-    assert (len(piped.out.splitlines()), "sha256sum" in piped.out, "PowerShell" in piped.err) == (1, True, False)
+    assert (len(piped.out.splitlines()), "/j/" in piped.out, "PowerShell" in piped.err) == (1, True, False)
     shown = json.loads(ctl("join", "air", "--dedicated", "--system", "windows", "-o", "json").out)
     assert list(shown["commands"]) == ["linux", "macos", "windows"]
     assert shown["command"] == shown["commands"]["windows"]
     assert shown["command"].endswith("@('--name=air','--dedicated')}")
-    assert shown["commands"]["macos"].endswith("sh --name=air --dedicated)")
+    assert "+macos+dedicated;" in shown["commands"]["macos"]
     monkeypatch.setattr(join, "sys", Mock())  # whose standard output is a terminal
-    assert re.search(r"on a Mac, in Terminal:\n .*shasum.*\n\n.*in PowerShell:\n &\{.*\}\n$", ctl("join").err)
+    assert re.search(r"on a Mac, in Terminal:\n .*\+macos.*\n\n.*in PowerShell:\n &\{.*\}\n$", ctl("join").err)
 
 
-def test_a_mac_cannot_join_with_an_archive_or_an_old_release(ctl: Ctl, control: Control, laptop, tmp_path) -> None:
+def test_a_mac_gets_an_arm64_release_and_cannot_join_with_an_archive(ctl: Ctl, laptop) -> None:
     assert ctl("join", "--system", "macos", "--archive", "file:///a.tar.gz").code == 2
-    tiny_release(tmp_path / "old", signing.ensure_key(tmp_path / "key.json"), "0.3.0")
-    give(ctl, tmp_path / "old")
-    refused = ctl("join", "--system", "macos")
-    assert (refused.out, "version 0.4 or later" in refused.err) == ("", True)
-    assert [token.revoked for token in control.tokens.values()] == [True]
+    assert (ctl("join", "--system", "macos").code, laptop) == (0, [(["arm64"], False)])
