@@ -134,6 +134,11 @@ class ContentCache:
             self._evict_until(lambda: sum(self._kept_bytes) <= room_bytes)
             return before - sum(map(len, self._kept))
 
+    def empty(self) -> None:
+        """Deletes all entries. A reader keeps its open file, and a batch the environment that it has taken."""
+        with self._locked():
+            self._evict_until(lambda: False)
+
     def _end(self, download: Download, counted_bytes: int, *, is_whole: bool) -> None:
         """Releases a download's reserved space, and caches its file if it is whole or else deletes it."""
         with self._locked():

@@ -98,6 +98,7 @@ class ChannelServer:
     ask_held: holds.AskHeld | None = None
     chunk_call: Callable[[bytes], Awaitable[bytes]] | None = None
     snapshot_files: SnapshotFiles | None = None
+    report_disk: Callable[[pb.DiskOpen, Stream], Awaitable[None]] | None = None
 
     def __post_init__(self) -> None:
         self._detached = TaskSet()  # commands that outlive their channel, until the agent stops
@@ -162,6 +163,8 @@ class ChannelServer:
                 await self.receive_release(order.release, stream)
             case "chunk_call" if self.chunk_call is not None:
                 await chunk_calls.serve(self.chunk_call, stream)
+            case "disk" if self.report_disk is not None:
+                await self.report_disk(order.disk, stream)
             case "list_images":
                 for image in await self.runtime.images():
                     await _send_image(stream, image)

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from cloudless.agent import paths
+from cloudless.agent.channels.frames import Stream
 from cloudless.agent.channels.image_blobs import BlobServer, why_not_serving
 from cloudless.agent.channels.server import ChannelServer
 from cloudless.agent.channels.snapshot_files import SnapshotFiles
@@ -49,7 +50,14 @@ class Channels:
             ask_held=node.calls.held_images,
             chunk_call=node.storage.chunk_call,
             receive_release=lambda asked, stream: subsystems.releases.part.upgrades.receive(asked, stream),
+            report_disk=self._report_disk,
         )
+
+    async def _report_disk(self, asked: session_pb2.DiskOpen, stream: Stream) -> None:
+        from cloudless.agent.channels import disk  # most agents are never asked
+
+        node = self._node
+        await disk.report(asked, stream, config=node.config, runtime=node.router, cache=node.cache_upkeep.cache)
 
     def jobs(self) -> list[Job]:
         return [self._close_at_exit]

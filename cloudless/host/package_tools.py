@@ -16,14 +16,10 @@ from types import ModuleType
 from typing import Final
 
 from cloudless.errors import FailedPrecondition
+from cloudless.host.caches import cache_directory
 from cloudless.host.extras import install_command
 
 PINS: Final = {"uv": "uv==0.14.1", "rattler": "py-rattler==0.30.2"}  # by module; as in constraints.txt
-
-
-def cache_directory(name: str) -> Path:
-    """Returns the path `cloudless/NAME` in the user's cache directory, without creating it."""
-    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "cloudless", name)
 
 
 def uv() -> str:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from cloudless import __version__, build
 from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.host import caches
 from cloudless.release import checkout, metadata
 
 if TYPE_CHECKING:
@@ -57,7 +58,7 @@ def ensure_release(
         progress(f"Generating your release key, {path}. Back it up: devices accept upgrades only from this key")
     key = signing.ensure_key(path)
 
-    cache = _cache()
+    cache = caches.cache_directory("release")
     cache.mkdir(parents=True, exist_ok=True)
     home = checkout.find() or cache
     lock = filelock.FileLock(cache / "lock")
@@ -87,11 +88,8 @@ def ensure_release(
 
 def built_release(release_id: str) -> Path | None:
     """Returns the directory of a release that this computer has built and still has."""
-    return next((path for path in (checkout.find() or _cache()).glob("dist/*") if path.name == release_id), None)
-
-
-def _cache() -> Path:
-    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "cloudless/release")
+    home = checkout.find() or caches.root() / "release"
+    return next((path for path in home.glob("dist/*") if path.name == release_id), None)
 
 
 def _holds(directory: Path, output: Output, key_root: bytes) -> bool:

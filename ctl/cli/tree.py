@@ -91,6 +91,7 @@ _BY_TASK: Final[Mapping[str, Mapping[str, tuple[str, str]]]] = {
         "logs": ("logs.command:logs", "Print the logs of replicas, or of a run's steps."),
         "events": ("events:events", "List events, or watch them with -w."),
         "top": ("top:top", "Show resource usage, now or over the last 30 days."),
+        "disk": ("disk:disk", "Show what Cloudless keeps on disks, and free its caches."),
         "console": ("console:console", "Open the web console in a browser."),
         "dashboard": ("dashboard.command:dashboard", "Monitor and manage the fabric in a terminal UI."),
         "explain": ("explain:explain", "Explain a manifest field or a placement decision."),

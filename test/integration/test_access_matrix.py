@@ -73,9 +73,9 @@ EXPECTED = {
     "admin": "PutPolicy DeletePolicy ListAuditRecords GetSecretAuditLog",
     "viewer*": """
         GetNode ListNodes WatchNodes GetPath Ping DiagnoseNetwork Simulate ListImages GetStorageStatus ListReleases
-        GetOffsiteStatus GetNodeUsageHistory GetUpgrade ListNotificationChannels GetAlertStatus
+        GetOffsiteStatus GetNodeUsageHistory GetDiskUse GetUpgrade ListNotificationChannels GetAlertStatus
     """,
-    "operator*": "ImportImage PullImage PruneImages StartScrub StartCollection CreateSilence DeleteSilence",
+    "operator*": "ImportImage PullImage PruneImages FreeCaches StartScrub StartCollection CreateSilence DeleteSilence",
     "admin*": """
         ListTokens RevokeToken UpdateNode RemoveNode ListUsers RevokeUser RemoveCoordinator PromoteCoordinator
         TransferLeadership RotateMasterKey GetMasterKeyInfo MigrateMasterKey GetAuthorityStatus ExportAuditLog

@@ -288,6 +288,30 @@ class DiagnoseNetworkResponse(_message.Message):
     findings: _containers.RepeatedCompositeFieldContainer[_session_pb2.NetworkFinding]
     def __init__(self, node_id: _Optional[str] = ..., findings: _Optional[_Iterable[_Union[_session_pb2.NetworkFinding, _Mapping]]] = ...) -> None: ...
 
+class GetDiskUseRequest(_message.Message):
+    __slots__ = ("id",)
+    ID_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    def __init__(self, id: _Optional[str] = ...) -> None: ...
+
+class GetDiskUseResponse(_message.Message):
+    __slots__ = ("uses",)
+    USES_FIELD_NUMBER: _ClassVar[int]
+    uses: _containers.RepeatedCompositeFieldContainer[_session_pb2.DiskUse]
+    def __init__(self, uses: _Optional[_Iterable[_Union[_session_pb2.DiskUse, _Mapping]]] = ...) -> None: ...
+
+class FreeCachesRequest(_message.Message):
+    __slots__ = ("id",)
+    ID_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    def __init__(self, id: _Optional[str] = ...) -> None: ...
+
+class FreeCachesResponse(_message.Message):
+    __slots__ = ("uses",)
+    USES_FIELD_NUMBER: _ClassVar[int]
+    uses: _containers.RepeatedCompositeFieldContainer[_session_pb2.DiskUse]
+    def __init__(self, uses: _Optional[_Iterable[_Union[_session_pb2.DiskUse, _Mapping]]] = ...) -> None: ...
+
 class GetNodeRequest(_message.Message):
     __slots__ = ("id",)
     ID_FIELD_NUMBER: _ClassVar[int]

@@ -398,6 +398,16 @@ class NodeServiceStub:
                 request_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.DiagnoseNetworkRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.DiagnoseNetworkResponse.FromString,
                 _registered_method=True)
+        self.GetDiskUse = channel.unary_unary(
+                '/cloudless.api.v1.NodeService/GetDiskUse',
+                request_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.GetDiskUseRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.GetDiskUseResponse.FromString,
+                _registered_method=True)
+        self.FreeCaches = channel.unary_unary(
+                '/cloudless.api.v1.NodeService/FreeCaches',
+                request_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.FreeCachesRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.FreeCachesResponse.FromString,
+                _registered_method=True)
 
 
 class NodeServiceServicer:
@@ -455,6 +465,20 @@ class NodeServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetDiskUse(self, request, context):
+        """Measures what Cloudless keeps on a node's disk.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def FreeCaches(self, request, context):
+        """Empties a node's cache of batch files.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_NodeServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -497,6 +521,16 @@ def add_NodeServiceServicer_to_server(servicer, server):
                     servicer.DiagnoseNetwork,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.DiagnoseNetworkRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.DiagnoseNetworkResponse.SerializeToString,
+            ),
+            'GetDiskUse': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetDiskUse,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.GetDiskUseRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.GetDiskUseResponse.SerializeToString,
+            ),
+            'FreeCaches': grpc.unary_unary_rpc_method_handler(
+                    servicer.FreeCaches,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.FreeCachesRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.FreeCachesResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -715,6 +749,60 @@ class NodeService:
             '/cloudless.api.v1.NodeService/DiagnoseNetwork',
             cloudless_dot_api_dot_v1_dot_control__pb2.DiagnoseNetworkRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_control__pb2.DiagnoseNetworkResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetDiskUse(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.NodeService/GetDiskUse',
+            cloudless_dot_api_dot_v1_dot_control__pb2.GetDiskUseRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_control__pb2.GetDiskUseResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def FreeCaches(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.NodeService/FreeCaches',
+            cloudless_dot_api_dot_v1_dot_control__pb2.FreeCachesRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_control__pb2.FreeCachesResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -20,7 +20,7 @@ import msgspec
 from cloudless.batch.core import artifacts
 from cloudless.batch.software import requirement_files
 from cloudless.batch.transfer.contents import Content, Extent
-from cloudless.host import package_tools
+from cloudless.host import caches
 
 _FORMAT: Final = 1
 _UNUSED_S_MAX: Final = 30 * 86_400
@@ -114,7 +114,7 @@ def keep(archive: Iterable[bytes]) -> Entry:
 
 
 def _directory() -> Path:
-    return package_tools.cache_directory("environments").absolute()
+    return caches.cache_directory("environments").absolute()
 
 
 def _write(pieces: Iterable[bytes]) -> Path:

@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple
 
 from cloudless.batch.software import conda_archive
 from cloudless.errors import FailedPrecondition, InvalidArgument
-from cloudless.host import package_tools
+from cloudless.host import caches, package_tools
 from cloudless.host.python_packages.interpreter import Interpreter
 
 _SUBDIRS: Final = {"x86_64": "linux-64", "aarch64": "linux-aarch64", "ppc64le": "linux-ppc64le"}
@@ -47,7 +47,7 @@ def fetch(specs: Sequence[str], channels: Sequence[str], node: Interpreter, *, h
         what = f"programs from conda-forge need a 64-bit Linux with glibc, not {node.machine} with {node.library}"
         raise FailedPrecondition(what, reason="BuildFailed", remedy="name an image that has them")
     rattler = package_tools.load("rattler")
-    cache = package_tools.cache_directory("programs")
+    cache = caches.cache_directory("programs")
     pool = ThreadPoolExecutor(_AT_ONCE)  # also because the caller's thread may run an event loop, as in a notebook
     try:
         cache.mkdir(parents=True, exist_ok=True)
@@ -102,7 +102,7 @@ async def _solve(
         rattler.solve,
         list({source.base_url: source for source in sources}.values()),
         wanted,
-        gateway=rattler.Gateway(package_tools.cache_directory("repodata"), client=client),
+        gateway=rattler.Gateway(caches.cache_directory("repodata"), client=client),
         platforms=[_SUBDIRS[node.machine], "noarch"],
         virtual_packages=virtual,
         # conda's own default also takes a package from a later channel if it must.

@@ -14,7 +14,7 @@ from typing import Final
 from packaging.utils import canonicalize_name
 
 from cloudless.errors import FailedPrecondition
-from cloudless.host import package_tools
+from cloudless.host import caches, package_tools
 from cloudless.host.python_packages import locks
 from cloudless.host.python_packages.interpreter import Interpreter
 from cloudless.host.python_packages.pip_settings import PipSettings
@@ -105,7 +105,7 @@ class _Uv:
         self._environment = settings.environment(directory, has_own_index=has_own_index)
         # A compiler here would build for the wrong platform, and take minutes to do so.
         self._environment |= {"CC": "false", "CXX": "false", "CARGO": "false", "PYTHONDONTWRITEBYTECODE": "1"}
-        self._environment.setdefault("UV_CACHE_DIR", str(package_tools.cache_directory("uv")))
+        self._environment.setdefault("UV_CACHE_DIR", str(caches.cache_directory("uv")))
         self._options = ["--no-index"] if settings.is_on("no-index") else []
         if requirements.name not in ("pyproject.toml", "uv.lock"):  # it means what it means to pip
             self._options.append("--no-config")

@@ -4,15 +4,17 @@ from collections.abc import AsyncIterator
 from typing import Final
 
 from cloudless.api.v1 import control_pb2 as pb
+from cloudless.api.v1 import session_pb2
 from cloudless.api.v1.convert import fill, from_proto
 from cloudless.coordinator.core.commands import RemoveNode, UpdateNode
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.rpc.access import CLUSTER_ADMIN, CLUSTER_VIEWER
+from cloudless.coordinator.rpc.access import CLUSTER_ADMIN, CLUSTER_OPERATOR, CLUSTER_VIEWER
 from cloudless.coordinator.rpc.backend import refuse_violations, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.rpc.records import listing, watching
 from cloudless.coordinator.rpc.records.collection import NODES
+from cloudless.coordinator.rpc.services.channels import frames
 from cloudless.coordinator.rpc.services.network import NetworkProbes, find_node
 from cloudless.coordinator.rpc.services.stakes import refuse_erasure, stakes_of
 from cloudless.coordinator.rpc.validation import node_violations
@@ -24,11 +26,12 @@ from cloudless.coordinator.workflows.core import image_copies
 from cloudless.coordinator.workloads.core.gpu_claims import claims_on
 from cloudless.coordinator.workloads.core.views import node_reserved
 from cloudless.core.model import Node, Taint
-from cloudless.errors import FailedPrecondition
+from cloudless.errors import FailedPrecondition, ResourceExhausted
 from cloudless.machine import machine_id_of
 from cloudless.resources.volume.model import VolumePhase
 
 NOT_CONNECTED_MS = -1
+DISK_USES_MAX: Final = 64
 
 
 def removal_remedy(state: State, node_id: str, stored: str) -> str:
@@ -45,6 +48,26 @@ def removal_remedy(state: State, node_id: str, stored: str) -> str:
 
 
 class Nodes(NetworkProbes):
+    async def GetDiskUse(self, request: pb.GetDiskUseRequest, context: object) -> pb.GetDiskUseResponse:
+        node = find_node(self._backend.state, request.id)
+        return pb.GetDiskUseResponse(uses=await self._disk_uses(node.id, free_caches=False))
+
+    async def FreeCaches(self, request: pb.FreeCachesRequest, context: object) -> pb.FreeCachesResponse:
+        node = listing.exact(NODES, self._backend.state, required(request.id, "id"))
+        return pb.FreeCachesResponse(uses=await self._disk_uses(node.id, free_caches=True))
+
+    async def _disk_uses(self, node_id: str, *, free_caches: bool) -> list[session_pb2.DiskUse]:
+        """Raises the node's error, or ResourceExhausted."""
+        uses = []
+        opening = session_pb2.OpenChannel(disk=session_pb2.DiskOpen(free_caches=free_caches))
+        async with await self._backend.hub.open_channel(node_id, opening) as channel:
+            async for frame in frames(channel):
+                if frame.HasField("disk_use"):
+                    uses.append(frame.disk_use)
+                if len(uses) > DISK_USES_MAX:
+                    raise ResourceExhausted(f"node {node_id} reports more than {DISK_USES_MAX} directories")
+        return uses
+
     async def GetNode(self, request: pb.GetNodeRequest, context: object) -> pb.GetNodeResponse:
         state = self._backend.state
         return pb.GetNodeResponse(node=self._view(state, find_node(state, request.id)))
@@ -144,5 +167,7 @@ SERVICER: Final = Servicer(
         Method("GetPath", CLUSTER_VIEWER, READ, "GET /v1/nodes/{source}/path"),
         Method("Ping", CLUSTER_VIEWER, READ, "GET /v1/nodes/{source}/ping"),
         Method("DiagnoseNetwork", CLUSTER_VIEWER, READ, "GET /v1/nodes:diagnose"),
+        Method("GetDiskUse", CLUSTER_VIEWER, READ, "GET /v1/nodes/{id}/disk"),
+        Method("FreeCaches", CLUSTER_OPERATOR, READ, "POST /v1/nodes/{id}/disk:freeCaches", audit=Audit.CALLS),
     ),
 )

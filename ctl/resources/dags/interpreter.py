@@ -27,7 +27,7 @@ from cloudless.api.v1 import airflow_pb2, configmap_pb2, secret_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.dags import jobs
 from cloudless.errors import FailedPrecondition
-from cloudless.host import package_tools
+from cloudless.host import caches, package_tools
 from cloudless.host.python_packages.pip_settings import PipSettings
 from cloudless.manifest.built_images import PinnedImage
 from cloudless.manifest.local_work import DagImage
@@ -199,7 +199,7 @@ def python_with(app: App, requirements: Sequence[str], base: str = sys.executabl
     FailedPrecondition."""
     if chosen := app.environment.get(PYTHON_VARIABLE):
         return os.path.abspath(shutil.which(chosen) or chosen)
-    cache = Path(app.environment.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "cloudless/airflow"
+    cache = caches.cache_directory("airflow", app.environment)
     prefix = cache / hashlib.sha256("\n".join((sys.version, base, *requirements)).encode()).hexdigest()[:16]
     if not prefix.exists():
         try:
@@ -210,7 +210,7 @@ def python_with(app: App, requirements: Sequence[str], base: str = sys.executabl
                     unused = sorted(cache.glob("[!.]*"), key=os.path.getmtime)[:-_ENVIRONMENTS_KEPT]
                     for old in (*unused, *cache.glob(".*")):  # a killed command leaves a hidden one
                         shutil.rmtree(old, ignore_errors=True)
-                    _install(prefix, requirements, base)
+                    _install(prefix, requirements, base, uv_cache=caches.cache_directory("uv", app.environment))
         except OSError as error:
             message = f"cannot install Airflow into {cache}: {error}"
             remedy = "set XDG_CACHE_HOME to a writable directory with free space"
@@ -229,7 +229,7 @@ def _locked(app: App, cache: Path) -> AbstractContextManager[object]:
         return lock.acquire()
 
 
-def _install(prefix: Path, requirements: Sequence[str], base: str) -> None:
+def _install(prefix: Path, requirements: Sequence[str], base: str, *, uv_cache: Path) -> None:
     """Builds a virtual environment with the requirements using uv, and renames it to `prefix`."""
     remedy = f"correct requirements.txt, or set {PYTHON_VARIABLE} to a Python that has these packages"
     with tempfile.TemporaryDirectory(prefix=".", dir=prefix.parent) as work:
@@ -237,7 +237,7 @@ def _install(prefix: Path, requirements: Sequence[str], base: str) -> None:
         listed.write_text("\n".join(requirements), encoding="utf-8")
         uv = [package_tools.uv(), "--quiet", "--no-config", "--system-certs", "--no-python-downloads", "--color=never"]
         has_own_index = any(line.startswith(("-i", "--index-url")) for line in requirements)
-        settings = {"UV_CACHE_DIR": str(prefix.parent.with_name("uv")), "UV_INDEX_STRATEGY": "unsafe-best-match"}
+        settings = {"UV_CACHE_DIR": str(uv_cache), "UV_INDEX_STRATEGY": "unsafe-best-match"}
         settings |= PipSettings().environment(Path.cwd(), has_own_index=has_own_index)
         install = [*uv, "pip", "install", f"--python={partial}", f"--requirements={listed}"]
         try:
