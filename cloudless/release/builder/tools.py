@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from cloudless.errors import FailedPrecondition
-from cloudless.host.files import write_atomic
+from cloudless.host import package_tools
 from cloudless.release import checkout
 from cloudless.release.builder import packages
 from cloudless.release.builder.packages import CHANNEL, GLIBC, MACHINES, PACKAGES, PYTHON, Member, Pin
@@ -23,7 +23,7 @@ from cloudless.release.extensions import EXTENSIONS
 
 _TOOLS: Final = ("ziglang", "setuptools", "cyclonedx-python-lib", "packageurl-python")  # of the extra `release`
 _BUILD: Final = "import sys, setuptools.build_meta as backend; getattr(backend, sys.argv[1])(sys.argv[2])"
-_TOOLS_KEPT: Final = 5
+_TOOLS_KEPT: Final = 2
 
 
 def run(command: Sequence[str | Path], *, cwd: Path, environment: Mapping[str, str] = {}, stdin: bytes = b"") -> bytes:
@@ -39,8 +39,8 @@ def run(command: Sequence[str | Path], *, cwd: Path, environment: Mapping[str, s
 
 
 class Tools:
-    """Runs the tools of a build. Each tool is fetched on first use. Every method can raise FailedPrecondition
-    (BuildFailed) or OSError."""
+    """Runs the tools of a build, and fetches those that cloudlessctl lacks. Every method can raise FailedPrecondition
+    (BuildFailed, ToolMissing) or OSError."""
 
     def __init__(self, *, cache: Path, scratch: Path, progress: Callable[[str], None]) -> None:
         self._cache, self._scratch, self._progress = cache, scratch, progress
@@ -62,13 +62,12 @@ class Tools:
         ):
             return {}
         machine = next((name for name in MACHINES.values() if any(name in pin.file for pin in pins)), "x86_64")
-        command = [str(self._uv), "--system-certs", "--no-cache", "--no-python-downloads", "pip", "compile", "-"]
+        command = ["--system-certs", "--no-cache", "--no-python-downloads", "pip", "compile", "-"]
         command += ["--no-deps", "--only-binary=:all:", "--format=pylock.toml", f"--python={sys.executable}"]
         command += [f"--python-version={PYTHON}", f"--python-platform={machine}-manylinux_{GLIBC.replace('.', '_')}"]
         try:
-            lock = tomllib.loads(
-                run(command, cwd=self._scratch, stdin="\n".join(map(_pinned_requirement, pins)).encode()).decode()
-            )
+            requirements = "\n".join(map(_pinned_requirement, pins)).encode()
+            lock = tomllib.loads(run([package_tools.uv(), *command], cwd=self._scratch, stdin=requirements).decode())
             return {
                 wheel["hashes"]["sha256"]: wheel["url"] for package in lock["packages"] for wheel in package["wheels"]
             }
@@ -77,16 +76,8 @@ class Tools:
 
     @cached_property
     def channel_url(self) -> str:
-        """Returns the URL of the conda channel, with a final slash. Only the answer is kept, because rattler takes 85
-        MB."""
-        known = self._cache / f"{CHANNEL}.url"
-        if not known.exists():
-            rattler = self._installed(["py-rattler"])
-            code = f"import rattler; print(rattler.Channel({CHANNEL!r}).base_url)"
-            command = [sys.executable, "-P", "-S", "-c", code]
-            write_atomic(known, run(command, cwd=self._scratch, environment={"PYTHONPATH": str(rattler)}))
-            shutil.rmtree(rattler)
-        return known.read_text().strip()
+        """Returns the URL of the conda channel, with a final slash."""
+        return str(package_tools.load("rattler").Channel(CHANNEL).base_url)
 
     def extensions(self, architecture: str, headers: Path) -> list[Member]:
         """Compiles the parts in C. Unlike setuptools, this fails if one does not compile."""
@@ -124,29 +115,25 @@ class Tools:
 
     def python(self) -> list[str]:
         """Returns the command of some CPython of the bundles' version, which uv finds or fetches."""
-        return [str(self._uv), "--system-certs", "run", "--no-project", f"--python={PYTHON}", "python"]
-
-    @cached_property
-    def _uv(self) -> Path:
-        return self._installed(["uv"]) / "bin/uv"
+        return [package_tools.uv(), "--system-certs", "run", "--no-project", f"--python={PYTHON}", "python"]
 
     def _run(self, *arguments: str, cwd: Path, stdin: bytes = b"") -> bytes:
         """Runs Python with the build tools, installed if needed, on its path, and returns its output."""
         environment = {f"ZIG_{scope}_CACHE_DIR": str(self._cache / "zig") for scope in ("GLOBAL", "LOCAL")}
-        environment["PYTHONPATH"] = str(self._installed(_TOOLS))
+        environment["PYTHONPATH"] = str(self._installed())
         return run([sys.executable, "-P", "-S", *arguments], cwd=cwd, environment=environment, stdin=stdin)
 
-    def _installed(self, names: Sequence[str]) -> Path:
-        """Installs these tools at their pinned versions if necessary, and returns their directory. A virtual
+    def _installed(self) -> Path:
+        """Installs the build tools at their pinned versions if necessary, and returns their directory. A virtual
         environment would need ensurepip."""
         extra = tomllib.loads(checkout.beside("pyproject.toml").read_text())["project"]["optional-dependencies"]
-        tools = [tool for tool in extra["release"] if re.split("[<>=]", tool)[0] in names]
+        tools = [tool for tool in extra["release"] if re.split("[<>=]", tool)[0] in _TOOLS]
         constraints = checkout.beside("constraints/constraints.txt")
-        pinned = [pin for pin in constraints.read_text().splitlines() if pin.partition("=")[0] in names]
+        pinned = [pin for pin in constraints.read_text().splitlines() if pin.partition("=")[0] in _TOOLS]
         digest = hashlib.sha256(repr((tools, pinned, sys.version)).encode()).hexdigest()
         directory = self._cache / f"tools-{digest[:16]}"
         if not directory.exists():
-            self._progress(f"Fetching build tools: {', '.join(names)}")
+            self._progress(f"Fetching build tools: {', '.join(_TOOLS)}")
             install = [sys.executable, "-I", "-m", "pip", "install", "--no-compile", "--no-cache-dir"]
             run([*install, f"--target={self._scratch / 'tools'}", "-c", constraints, *tools], cwd=self._scratch)
             for old in sorted(self._cache.glob("tools-*"), key=os.path.getmtime, reverse=True)[_TOOLS_KEPT - 1 :]:
