@@ -379,11 +379,11 @@ def stop(app: App, *, erase_data: options.EraseData = False, format: options.Dat
         installer = f"{layout.programs}/install" if layout.for_user else f"{layout.programs}/current/install"
         if computer.attempt('test -e "$1"', layout.programs)[0] != 0:  # it was uninstalled, and has kept its settings
             continue
-        if computer.attempt('grep -q -e --stop "$1"', installer)[0] != 0:
+        if computer.attempt('test -e "$1"', installer)[0] != 0:
             raise FailedPrecondition(
-                "the installation on this computer is too old to be stopped, or was made from a source tree",
+                "the installation on this computer was made from a source tree",
                 reason="UpgradeNotFinished",
-                remedy="run `cloudlessctl upgrade`, or `deployments/install --stop` in a source tree",
+                remedy="run `deployments/install --stop` in a source tree",
             )
         flags = ["--stop", "--user"] if layout.for_user else ["--stop"]
         if not erase_data and replica_data.protect(app, computer):

@@ -43,12 +43,17 @@ _OF_INGRESS: Final[Sequence[_Listener]] = (
 )
 _MDNS: Final = OpenPort(5353, "udp", "mDNS, by which nodes find a new address")
 # An ordinary user cannot read the packet filter. Each line is a firewall and a rule that it may lack.
+# Under firewalld's server policy, a query asks for an administrator's password. pkcheck finds that out without asking.
 _SUSPECTS: Final = """
 exec 2>/dev/null
 if grep -qx ENABLED=yes /etc/ufw/ufw.conf && ! grep -q '^DEFAULT_INPUT_POLICY="*ACCEPT' /etc/default/ufw; then
   printf 'ufw %s\\n' "$@"
 elif systemctl is-active -q firewalld; then
-  for rule; do [ "$(timeout 5 firewall-cmd --query-port="$rule")" = yes ] || echo "firewalld $rule"; done
+  if timeout 5 pkcheck --action-id org.fedoraproject.FirewallD1.config.info --process $$ >&2; then
+    for rule; do [ "$(timeout 5 firewall-cmd --query-port="$rule")" = yes ] || echo "firewalld $rule"; done
+  else
+    printf 'firewalld %s unread\\n' "$@"
+  fi
 elif systemctl is-active -q nftables && grep -qE 'policy drop|reject' /etc/nftables.conf; then
   printf 'nftables %s\\n' "$@"
 elif systemctl is-active -q netfilter-persistent || systemctl is-active -q iptables; then
@@ -95,7 +100,11 @@ def firewalls(computer: Remote, machine: Survey, ports: Sequence[OpenPort]) -> I
             return
     suspects = [line.split() for line in computer.attempt(_SUSPECTS, *rules)[1].splitlines()]
     if suspects:
-        name, closed = suspects[0][0], [rule for _, rule in suspects]
+        name, closed = suspects[0][0], [rule for _, rule, *_ in suspects]
+        if suspects[0][-1] == "unread":
+            text = f"the firewall ({name}) is on, and only an administrator can see which ports it allows"
+            yield Diagnosis(WARNING, "firewall", text, f"if other devices cannot join, run: {_opening(name, closed)}")
+            return
         text = f"the firewall ({name}) is on. Unless it allows {', '.join(closed)}, other devices cannot join"
         yield Diagnosis(WARNING, "firewall", text, f"to let them in, run: {_opening(name, closed)}")
 

@@ -52,11 +52,22 @@ def test_the_named_ports_follow_the_settings_and_leave_out_loopback():
     ],
 )
 def test_an_ordinary_user_learns_which_firewall_is_on(tmp_path, files, active, opening):
-    programs = {
-        "systemctl": f'[ "$3" = "{active}" ]',
-        "firewall-cmd": "case $1 in */tcp) echo yes ;; *) echo no ;; esac",
-    }
-    for name, text in (files | programs).items():
+    programs = {"pkcheck": ":", "firewall-cmd": "case $1 in */tcp) echo yes ;; *) echo no ;; esac"}
+    found = firewalls(tmp_path, files | programs, active=active)
+    assert [opening in each.remedy for each in found] == ([True] if opening else [])
+
+
+def test_firewalld_is_not_asked_if_that_needs_an_administrator(tmp_path):
+    programs = {"pkcheck": "exit 2", "firewall-cmd": f": >{tmp_path}/prompted; exit 253"}
+    (found,) = firewalls(tmp_path, programs, active="firewalld")
+    assert not (tmp_path / "prompted").exists()
+    assert "only an administrator can see" in found.text
+    assert found.remedy.startswith("if other devices cannot join, run: sudo firewall-cmd --permanent --add-port=8442")
+
+
+def firewalls(tmp_path, files, *, active):
+    """Returns the warnings for a user whose /etc and programs are these files, and whose service `active` runs."""
+    for name, text in (files | {"systemctl": f'[ "$3" = "{active}" ]'}).items():
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
         (tmp_path / name).chmod(0o755)
@@ -67,8 +78,7 @@ def test_an_ordinary_user_learns_which_firewall_is_on(tmp_path, files, active, o
             done = subprocess.run(argv, capture_output=True, text=True, env={"PATH": f"{tmp_path}:{os.defpath}"})
             return done.returncode, done.stdout
 
-    found = list(reach.firewalls(Device(), Survey(Layout.of_user(tmp_path)), ports()))
-    assert [opening in each.remedy for each in found] == ([True] if opening else [])
+    return list(reach.firewalls(Device(), Survey(Layout.of_user(tmp_path)), ports()))
 
 
 def test_root_learns_exactly_which_ports_are_blocked():
