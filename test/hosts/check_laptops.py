@@ -1,6 +1,6 @@
 """Two laptops without sshd or a checkout become a pool, survive a reboot, and hand their fabric to a server.
 
-Only the first laptop reaches a package index. It has containers without root; the second has only processes. Their
+Their only Python is 3.15, and they have no compiler. Only the first laptop reaches a package index. It has containers without root; the second has only processes. Their
 home directories are on a file system that, like an encrypted one, cannot hold an overlay.
 """
 
@@ -50,6 +50,8 @@ until [ -e /results/done ]; do sleep 1; done
 """
 MAP = "cloudlessctl map photos/*.jpg --results {}/ {} -- python resize.py {{}}"
 COPIES = 20
+PYTHON = shutil.which("python3.15")
+DOWNLOADED_MB_MAX, KEPT_MB_MAX = 204, 850  # by `start` and `join`; with cloudlessctl itself
 
 
 @pytest.fixture(scope="module")
@@ -65,6 +67,8 @@ def photos(tmp_path_factory):
 
 def installed(laptop, source, directory):
     """Installs this commit with pipx, from its wheel or from a git URL, and removes the source."""
+    laptop.type("python3 -m venv .pipx && .pipx/bin/pip install -q pipx && mkdir -p .local/bin")
+    laptop.type("ln -s ~/.pipx/bin/pipx .local/bin")
     clone = directory / "clone"
     # Without the history, which is large. pip cannot clone a shallow repository.
     commit = "git init -q && git add -A && git -c user.name=test -c user.email=test@example.org commit -qm Release"
@@ -87,6 +91,7 @@ def first_laptop(directory, source, photos):
     with hosts.fresh_hosts(directory / "fleet", on=(), nat=False) as fleet:
         laptop = Laptop(fleet, "pc", "me")
         laptop.boot()
+        laptop.keep_only_python(PYTHON)
         with package_index(laptop):
             installed(laptop, source, directory)
             laptop.put("resize.py", RESIZE)
@@ -104,6 +109,7 @@ def shown(done):
 def second_laptop(first):
     second = Laptop(first.fleet, "pi", "pi")
     second.boot()
+    second.keep_only_python(PYTHON)
     first.fleet["pi"].run("sh", "-c", "rm /etc/sudoers.d/users /usr/bin/rootlesskit /usr/bin/proot")
     shown(second.type(first.type("cloudlessctl join").stdout))
     return second
@@ -136,6 +142,30 @@ def deploy(laptop, name, **fields):
 
 
 BOTH = {("pc", "x86_64"), ("pi", "x86_64")}
+
+
+@pytest.mark.parametrize("source", ["wheel", "git"])
+def test_the_first_four_commands_of_the_readme(tmp_path, photos, source):
+    with first_laptop(tmp_path, source, photos) as first:
+        assert first.type("~/.local/share/pipx/venvs/cloudless/bin/python -V").stdout.startswith("Python 3.15")
+        installed_mb = sum(first.downloads) / 1e6
+        shown(first.type("cloudlessctl start"))
+        second_laptop(first)
+        downloaded_mb = sum(first.downloads) / 1e6 - installed_mb
+        kept_mb = int(first.type("du -sB1 --exclude=.pipx --exclude=photos ~ || :").stdout.split()[0]) / 1e6
+        print(f"pipx fetched {installed_mb:.0f} MB, start and join {downloaded_mb:.0f} MB; {kept_mb:.0f} MB are kept")
+        print(first.type("du -m -d4 -t20M ~ || :").stdout)
+        shown(first.type("cp photos/china.jpg . && cloudlessctl map *.jpg --merge -- python resize.py {}"))
+        assert (first.home / "small.jpg").read_bytes().startswith(b"\xff\xd8")
+        shown(first.type(MAP.format("out", "")))
+        assert workers(first, "out") == BOTH
+
+        shown(first.type("cloudlessctl disk && cloudlessctl disk --free"))
+        first.type(MAP.format("freed", "-e PAUSE_S=0"))
+        assert workers(first, "freed")
+        said = shown(first.type("sh .local/lib/cloudless-agent/install --uninstall --purge")).stdout
+        assert "/.cache/cloudless: caches" in said
+        assert (downloaded_mb <= DOWNLOADED_MB_MAX, kept_mb <= KEPT_MB_MAX) == (True, True)
 
 
 def test_from_a_wheel_through_a_reboot_to_a_server(tmp_path, photos):
@@ -273,7 +303,7 @@ def test_an_arm64_guest_joins_and_resizes_photos(tmp_path, photos):
     with first_laptop(tmp_path, "wheel", photos) as first:
         net, results = first.fleet.net, ROOT / "build/hosts/laptops-arm64"
         shown(first.type("cloudlessctl start"))
-        line = first.type("cloudlessctl join pi --ttl 1h").stdout
+        line = first.type("cloudlessctl join pi --arch arm64 --ttl 1h").stdout
         shutil.rmtree(results, ignore_errors=True)
         results.mkdir(parents=True)
         (results / "line").write_text(line)
