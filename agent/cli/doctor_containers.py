@@ -66,7 +66,7 @@ def rootless_findings(config: AgentConfig) -> Generator[Diagnosis, None, Sequenc
     if not lacks and (chosen or mode.would_choose(config)):
         yield Diagnosis(OK, "rootless", "the agent starts containerd in RootlessKit")
     elif not lacks:
-        remedy = "drain the node, set runtime.rootless to always, and restart the agent"
+        remedy = "run the installer again with --role agent --containers"
         yield Diagnosis(WARNING, "rootless", "this device could run containers without root, but does not", remedy)
     return ()
 

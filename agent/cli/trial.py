@@ -31,6 +31,8 @@ from cloudless.core.spec import Container, EnvVar, SecurityContext, WorkloadSpec
 from cloudless.errors import CloudlessError
 from cloudless.release.parts import WASM
 
+PROCESS, IMAGE, MODULE = "process", "image", "module"
+
 _NAME: Final = "trial"
 _IMAGE: Final = "cloudless.local/trial:1"
 _TIMEOUT_S: Final = 120.0
@@ -39,7 +41,8 @@ _NOT_CONFIGURED: Final = "runtime.names does not list its runtime"
 
 
 async def failures(config: AgentConfig, terms: Terms) -> dict[str, str]:
-    """Returns for "a process", "an image" and "a module" why it did not run, or "" if it ran. Raises OSError."""
+    """Returns for PROCESS, IMAGE and MODULE why it did not run, or "" if it ran. A module counts as run while its
+    engine is not fetched, which the node does for its first module. Raises OSError."""
     with tempfile.TemporaryDirectory(prefix=f"{_NAME}-", dir=config.data_dir) as name:
         directory, clock, prefix = Path(name), SystemClock(), f"{config.runtime.cgroup_prefix}-{_NAME}"
         own = dataclasses.replace(
@@ -53,14 +56,14 @@ async def failures(config: AgentConfig, terms: Terms) -> dict[str, str]:
         )
         images = proot_runtime(own, clock, allowed=lambda: terms.allow_unsandboxed)
         modules = WasmRuntime(directory / "wasm", clock=clock, cgroup_prefix=prefix)
-        found = dict.fromkeys(("a process", "an image", "a module"), _NOT_CONFIGURED)
+        found = dict.fromkeys((PROCESS, IMAGE, MODULE), _NOT_CONFIGURED)
         if "process" in config.runtime.names:
-            found["a process"] = await _failure(processes, _prepare_process, directory)
-            found["an image"] = await _failure(images, _image, directory)
+            found[PROCESS] = await _failure(processes, _prepare_process, directory)
+            found[IMAGE] = await _failure(images, _image, directory)
         if "wasm" in config.runtime.names and parts.OWN.missing([WASM]):
-            found["a module"] = "it was not tried, because the node fetches the engine for its first module"
+            found[MODULE] = ""
         elif "wasm" in config.runtime.names:
-            found["a module"] = await _failure(modules, _prepare_module, directory)
+            found[MODULE] = await _failure(modules, _prepare_module, directory)
         return found
 
 

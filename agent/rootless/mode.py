@@ -26,7 +26,7 @@ _PROXY_VARIABLES: Final = ("http_proxy", "https_proxy", "all_proxy", "HTTP_PROXY
 def is_chosen(config: AgentConfig) -> bool:
     """Returns whether the node is rootless by its setting or its earlier runs. A node keeps its mode, because its
     replicas' files belong to the ids of that mode."""
-    if not _is_possible(config):
+    if not is_possible(config):
         return False
     return config.runtime.rootless == "always" or has_state(config)
 
@@ -36,7 +36,7 @@ def has_state(config: AgentConfig) -> bool:
     return os.path.exists(Namespaces(config.data_dir).containerd_root)
 
 
-def _is_possible(config: AgentConfig) -> bool:
+def is_possible(config: AgentConfig) -> bool:
     """Returns whether the user is not root, and the settings allow a rootless containerd."""
     return os.geteuid() != 0 and "containerd" in config.runtime.names and config.runtime.rootless != "never"
 
@@ -44,7 +44,7 @@ def _is_possible(config: AgentConfig) -> bool:
 def would_choose(config: AgentConfig) -> bool:
     """Returns whether the node is new and should try to be rootless, as it cannot use the system's containerd."""
     has_run = any((config.data_dir / name).exists() for name in ("identity/credentials.json", "journal", "runtimes"))
-    return _is_possible(config) and not has_run and not os.access(config.runtime.containerd_address, os.W_OK)
+    return is_possible(config) and not has_run and not os.access(config.runtime.containerd_address, os.W_OK)
 
 
 def start(config: AgentConfig) -> AgentConfig:
@@ -69,6 +69,19 @@ def start(config: AgentConfig) -> AgentConfig:
     if (used := inside.runtime.containerd_snapshotter) != config.runtime.containerd_snapshotter:
         log.warning("runtime.snapshotter_replaced", wanted="overlayfs", used=used)
     return inside
+
+
+def choose(config: AgentConfig) -> None:
+    """Makes a node that has run without containers rootless from its next start. Raises FailedPrecondition if the
+    namespaces do not start, and then leaves the node as it was."""
+    if not is_possible(config):
+        raise FailedPrecondition("runtime.names or runtime.rootless forbids containers", reason="RootlessUnavailable")
+    try:
+        launch(config)
+    except FailedPrecondition:
+        if has_state(config):
+            _remove_files(config)
+        raise
 
 
 def launch(config: AgentConfig) -> int:

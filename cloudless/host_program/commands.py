@@ -23,7 +23,7 @@ from cloudless.identity.join_line import Download, line_for
 
 _SERVICE_TIMEOUT_S: Final = 300
 _NAME_LENGTH_MAX: Final = 63
-_HAND_MADE: Final = "cloudless"  # the name in the Lima recipe of version 0.3
+_HAND_MADE: Final = "cloudless"  # the usual name of a guest that its owner has set up
 
 
 def node_name(host_name: str) -> str:

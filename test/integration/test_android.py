@@ -107,9 +107,8 @@ def joined(fabric: LocalFabric, request: pytest.FixtureRequest) -> Iterator[tupl
 def test_the_installer_asks_and_reports_what_ran(joined) -> None:
     phone, _, said = joined
     assert "This device has no sandbox for the fabric's work" in said
-    assert "It ran a process, without a sandbox" in said
-    assert "It ran an image, under proot" in said
-    assert "It ran a module." in said
+    assert "This node runs programs, container images and WebAssembly modules." in said
+    assert "Programs and images have no sandbox here" in said
     assert "Termux:Boot" in said
     assert "sudo" not in said
     assert "pkg install -y glibc gcc-libs-glibc libseccomp-glibc" in phone.calls()
@@ -210,9 +209,8 @@ def test_cp_works_and_logs_are_kept(fabric, joined, tmp_path: Path) -> None:
 def test_without_consent_a_new_node_runs_only_modules_and_an_old_one_goes_on(fabric) -> None:
     with android() as phone:
         said = phone.join(fabric, "wary", answer="")
-        assert "It did not run a process: this device has no sandbox" in said
-        assert "It did not run an image" in said
-        assert "It ran a module." in said
+        assert "This node runs WebAssembly modules." in said
+        assert "It cannot run programs: this device has no sandbox" in said
         assert set(runtimes(fabric, "wary")) == {"wasm"}
 
         def sleepers() -> list[int]:

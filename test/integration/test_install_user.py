@@ -98,18 +98,24 @@ def test_a_user_gets_containers_that_start_at_login_and_leaves_nothing_behind(fa
     uninstall(fabric, user)
 
 
-@pytest.mark.soak
-def test_a_device_without_subordinate_ids_says_so_and_keeps_its_way(fabric, user: OrdinaryUser) -> None:
+def test_the_last_lines_say_what_a_node_runs_and_the_command_that_adds_containers(fabric, user: OrdinaryUser) -> None:
     user.allow_rootless(False)
-    said = succeeds(user.run("sh", stdin=fabric.ctl("join", "plain").stdout))
-    assert "sudo usermod --add-subuids 100000-165535 --add-subgids 100000-165535 owner" in said
-    assert "owner set --allow-unsandboxed true" in said
+    *_, runs, more = succeeds(user.run("sh", stdin=fabric.ctl("join", "plain").stdout)).splitlines()
+    assert runs == "This node runs programs and WebAssembly modules."
+    as_root, as_user = more.removeprefix("To add containers, run: ").split(" && ")
+    assert as_root == "sudo usermod --add-subuids 100000-165535 --add-subgids 100000-165535 owner"
+    assert "runs as before" in user.run("sh", stdin=as_user).stderr
     user.allow_rootless()
-    assert "It did not run an image" in succeeds(user.run("sh", stdin=fabric.ctl("join", "plain").stdout))
-    assert "containerd" not in runtimes(fabric, "plain")
-    with (user.home / ".config/cloudless-agent/agent.yaml").open("a") as settings:
-        settings.write("runtime: {rootless: always}\n")
-    assert "runs containers" in succeeds(user.run("sh", stdin=fabric.ctl("join", "plain").stdout))
+
+    fabric.ctl("apply", "-f", "-", "--wait", stdin=PATIENT)
+    until(lambda: "patient" in user.run(f"{PROGRAMS}/agent", "owner", "status").stdout, what="the replica")
+    replica = sleepers()
+    assert "cloudlessctl drain" in user.run("sh", stdin=as_user).stderr
+    assert (sleepers(), "containerd" in runtimes(fabric, "plain")) == (replica, False)
+    fabric.ctl("delete", "workload", "patient", "--wait")
+    until(lambda: "No replica" in user.run(f"{PROGRAMS}/agent", "owner", "status").stdout, what="an idle node")
+
+    assert "This node runs containers without root" in succeeds(user.run("sh", stdin=as_user))
     fabric.wait_for(lambda: "containerd" in runtimes(fabric, "plain"), what="containers")
     (user.home / STATE / "agent/rootless/of-a-container").mkdir(mode=0o700)  # which the user cannot read
     succeeds(user.run("sh", stdin=fabric.ctl("join", "plain").stdout))
@@ -122,7 +128,7 @@ def test_a_new_node_whose_namespaces_cannot_be_entered_runs_processes(fabric, us
     said = succeeds(
         user.run("sh", stdin=fabric.ctl("join", "shut").stdout, setup="mount --bind /bin/false /bin/nsenter")
     )
-    assert "It ran a process.\nIt did not run an image" in said
+    assert "This node runs programs and" in said
     assert "process" in runtimes(fabric, "shut")
     assert not Namespaces(user.home / STATE / "agent").processes()
     uninstall(fabric, user)

@@ -104,7 +104,7 @@ def test_two_laptops_become_a_pool_that_stops_and_starts_again(hosts, tmp_path):
     line = first.type("cloudlessctl join second").stdout
     refusal = second.type(line, status=1).stderr
     assert "has a fabric of its own" in refusal
-    second.type(re.search(r".*--purge", refusal)[0])
+    assert ".config/cloudless: your contexts" in second.type(re.search(r".*--purge", refusal)[0]).stdout
     second.type(line)
     first.user.write(first.user.home / "size.py", SCRIPT)
     first.type("mkdir in; for n in $(seq 3); do seq $n >in/$n; done; cloudlessctl wait node/second --for ready")
@@ -113,6 +113,15 @@ def test_two_laptops_become_a_pool_that_stops_and_starts_again(hosts, tmp_path):
         first.type(f"set -e; cloudlessctl cordon {other}; {batch}; cloudlessctl uncordon {other}")
         outputs = [(first.user.home / f"{node}/in/{number}/stdout").read_text() for number in (1, 2, 3)]
         assert outputs == [f"{size} {node}\n" for size in (2, 4, 6)]
+
+    def cached_on_second(*flags):
+        uses = json.loads(first.type(f"cloudlessctl disk -o json {' '.join(flags)}").stdout)["items"]
+        assert {use["node"] for use in uses if use["content"] == "programs"} == {"first", "second"}
+        return sum(int(use["sizeBytes"]) for use in uses if use["cache"] and use["node"] == "second")
+
+    first.type("head -c 3000000 /dev/urandom >large; cloudlessctl cordon first")
+    first.type("set -e; cloudlessctl map large -- wc -c {}; cloudlessctl uncordon first")
+    assert cached_on_second() > 3_000_000 > 100_000 > cached_on_second("--free")
 
     assert "not running" not in first.type("cloudless-agent owner status").stdout  # the one beside cloudlessctl
 

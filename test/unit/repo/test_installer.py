@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -25,6 +26,7 @@ INSTALL = Path(__file__).parents[3] / "deployments" / "install"
         ("--role coordinator --advertise vps:8443", "without a port"),
         ("--role coordinator --advertise a'/e", "takes a host name"),
         ("--role agent --release r --from w", "cannot be combined with a release"),
+        ("--role coordinator --containers", "--containers requires --role agent"),
         ("--stop --purge", "--stop takes only --user and --role"),
         ("--stop --role both", "--role must be agent or coordinator"),
         ("--role agent --downgrade", "require a release"),
@@ -195,3 +197,21 @@ def test_an_uninstall_says_first_that_the_images_go(tmp_path, answer, removes):
     (tmp_path / "cloudless-agent.service").touch()
     done = uninstall(tmp_path, answer=answer, role="agent")
     assert ("deletes the node's images" in done.stderr, "removal began" in done.stdout) == (True, removes)
+
+
+def test_an_uninstall_names_what_cloudlessctl_keeps(tmp_path):
+    for name in (".cache/cloudless", ".config/cloudless"):
+        (tmp_path / name).mkdir(parents=True)
+    (tmp_path / ".cache/cloudless/file").write_bytes(os.urandom(3 * 2**20))
+    script = f"unset XDG_CACHE_HOME XDG_STATE_HOME; PATH=/usr/bin; say_left {tmp_path}; say_left {tmp_path}/nobody"
+    hint, cache, keys = with_functions(tmp_path, script).stdout.splitlines()
+    assert "cloudlessctl disk --local --free" in hint
+    assert re.fullmatch(rf"  3\.\dM {tmp_path}/.cache/cloudless: caches and signed releases", cache)
+    assert keys.endswith(f"{tmp_path}/.config/cloudless: your contexts and your release key")
+
+
+@pytest.mark.parametrize(("version", "chosen"), [("3, 11", ""), ("3, 14", "python3"), ("3, 15", "")])
+def test_a_source_tree_takes_python_3_14_or_fetches_it(tmp_path, version, chosen):
+    python3 = f'exec {sys.executable} -c "import sys; sys.version_info = ({version}, 0); ${{2#import ensurepip}}"'
+    done = with_functions(tmp_path, 'need_python; say "$python"', python3=python3)
+    assert (done.returncode, done.stdout) == (0, f"{chosen}\n"), done.stderr
