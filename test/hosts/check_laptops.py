@@ -1,7 +1,8 @@
 """Two laptops without sshd or a checkout become a pool, survive a reboot, and hand their fabric to a server.
 
-Their only Python is 3.15, and they have no compiler. Only the first laptop reaches a package index. It has containers without root; the second has only processes. Their
-home directories are on a file system that, like an encrypted one, cannot hold an overlay.
+Their only Python is 3.15, and they have no compiler. Only the first laptop reaches a package index. It has containers
+without root; the second has only processes. Their home directories are on a file system that, like an encrypted one,
+cannot hold an overlay.
 """
 
 import json
