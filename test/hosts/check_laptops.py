@@ -7,6 +7,7 @@ cannot hold an overlay.
 
 import json
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -51,7 +52,7 @@ until [ -e /results/done ]; do sleep 1; done
 """
 MAP = "cloudlessctl map photos/*.jpg --results {}/ {} -- python resize.py {{}}"
 COPIES = 20
-PYTHON = shutil.which("python3.15")
+PYTHON = shutil.which("python3.15", path="/usr/local/bin")
 DOWNLOADED_MB_MAX, KEPT_MB_MAX = 204, 850  # by `start` and `join`; with cloudlessctl itself
 
 
@@ -142,6 +143,16 @@ def deploy(laptop, name, **fields):
     laptop.type(f"cd {name} && cloudlessctl compose up -d --wait")
 
 
+def follow_the_tutorial(laptop):
+    """Runs its blocks in an empty directory, except the one that pulls an image."""
+    text = (ROOT / "docs/tutorial.md").read_text().replace(" laptop", " pi")
+    laptop.type("mkdir -p tutorial/shop")
+    for fails, block in re.findall(r"(?ms)^```sh run( fails)?\n(.*?)^```$", text):
+        if "image:" not in block:
+            done = shown(laptop.type(f"cd tutorial && bash -ec {shlex.quote(block)}", check=False))
+            assert bool(done.returncode) == bool(fails), block
+
+
 BOTH = {("pc", "x86_64"), ("pi", "x86_64")}
 
 
@@ -161,7 +172,8 @@ def test_the_first_four_commands_of_the_readme(tmp_path, photos, source):
         shown(first.type(MAP.format("out", "")))
         assert workers(first, "out") == BOTH
 
-        shown(first.type("cloudlessctl disk && cloudlessctl disk --free"))
+        follow_the_tutorial(first)
+        shown(first.type("cloudlessctl disk --free"))
         first.type(MAP.format("freed", "-e PAUSE_S=0"))
         assert workers(first, "freed")
         said = shown(first.type("sh .local/lib/cloudless-agent/install --uninstall --purge")).stdout

@@ -16,9 +16,7 @@ import pytest
 
 from cloudless.dev.fabric import AgentPlan
 from cloudless.dev.image import build_web_image
-from cloudless.testing import fork_server
 from cloudless.testing.fabric import require_containerd, running_fabric
-from cloudless.testing.images.postgres_image import build_postgres_image
 from cloudless.testing.soak import variations
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("docs"), pytest.mark.timeout(600)]
@@ -40,9 +38,9 @@ AGENTS = tuple(
 _FENCE = re.compile(r"^```(?P<info>[^\n]*)\n(?P<body>.*?)^```$", re.MULTILINE | re.DOTALL)
 _STABLE = re.compile(r"^(?:[A-Z]+(?: {2,}[A-Z]+)+|(?:workload|node|workflow|run)/\S+ .*|error: .*)$")
 _MARK = "@@@"
-# The pages of single jobs assume a real fabric and the reader's own files. This stands in for them.
+_STARTED = "export CLOUDLESS_CONFIG=$PWD/.demo/config.yaml PATH=$PWD/.venv/bin:$PATH"  # in place of `start` and `join`
+# The pages of single jobs also assume the reader's own files. This stands in for them.
 _READER = """
-export CLOUDLESS_CONFIG=$PWD/.demo/config.yaml PATH=$PWD/.venv/bin:$PATH
 mkdir -p photos && echo a >photos/a.jpg && echo b >photos/b.jpg
 echo 'services: {web: {image: "cloudless.local/web:demo", restart: always, expose: [8080]}}' >photos/compose.yaml
 sudo() { "$@" --data-dir "$PWD/.demo/agents/laptop"; }
@@ -65,14 +63,10 @@ def checkout(tmp_path_factory):
     for name in ("config", "docs"):
         (folder / name).symlink_to(ROOT / name)
     (folder / ".venv").symlink_to(Path(sys.executable).parents[1])
-    with (
-        fork_server.enabled(False),  # the tutorial reads an agent's command line
-        running_fabric(folder / ".demo", tag="cldocs", agents=AGENTS) as fabric,
-    ):
-        archive = folder / "web.tar"
-        build_web_image(archive, "cloudless.local/web:demo", www={"index.html": b"It runs.\n"})
-        fabric.ctl("image", "import", str(archive))
-        fabric.ctl("image", "import", str(build_postgres_image(folder / "postgres.tar", "postgres:17")))
+    with running_fabric(folder / ".demo", tag="cldocs", agents=AGENTS) as fabric:
+        for reference in ("cloudless.local/web:demo", "busybox:1.37"):  # no registry can be reached
+            build_web_image(folder / "web.tar", reference, www={"index.html": b"It runs.\n"})
+            fabric.ctl("image", "import", str(folder / "web.tar"))
         yield folder
 
 
@@ -96,7 +90,7 @@ def run(checkout, blocks, *, before=""):
     try:
         output, _ = shell.communicate(timeout=500)
     finally:
-        # kill an agent that one block started, if the block that stops it did not run
+        # a block that fails may leave a program in the background
         with contextlib.suppress(ProcessLookupError):
             os.killpg(shell.pid, signal.SIGKILL)
         shell.wait()
@@ -115,7 +109,7 @@ def test_documented_commands_run_and_match_their_output(checkout, document):
     found = fences(document)
     blocks = [(kind, body) for kind, body in found if kind.startswith("sh run")]
     assert blocks, f"{document} has no runnable block"
-    outputs = iter(run(checkout, blocks, before=_READER if document in _JOBS else ""))
+    outputs = iter(run(checkout, blocks, before=_STARTED + (_READER if document in _JOBS else "")))
     output = None
     for kind, body in found:
         if kind.startswith("sh"):
