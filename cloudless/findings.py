@@ -17,9 +17,6 @@ class Diagnosis:
     remedy: str = ""
 
 
-Finding = Diagnosis  # its released name
-
-
 class Ability(Protocol):
     """Describes a runtime or a feature of a device, as `describe node` shows it. `detail` says why it is missing."""
 

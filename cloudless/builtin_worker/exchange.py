@@ -159,10 +159,6 @@ class OutboundClient:
         return Response(response.status_code, response.headers, data, complete, response.charset_encoding or "utf-8")
 
 
-Answer = Response  # kept for compatibility
-Outside = OutboundClient  # kept for compatibility
-
-
 def parse_url(text: Any, *, base: httpx.URL | None = None) -> httpx.URL:
     """Parses an http or https URL. Raises Failed, which does not quote the URL: it may be a secret."""
     with contextlib.suppress(httpx.InvalidURL, ValueError, TypeError):

@@ -43,7 +43,7 @@ class AcmeConfig:
         kinds.OPTIONAL_HTTPS_URL,
     )
     agree_to_terms: bool = setting(False, "You agree to the CA's terms of service; nothing is ordered without this.")
-    contact: str = setting("", "Email address of the account, for notices from the CA; optional.")
+    contact: str = setting("", "Email address of the account; optional. Let's Encrypt sends no expiry warnings.")
     ca_file: Path = setting(Path(), "CA certificates that verify the directory (PEM); empty: public CAs.", kinds.FILE)
     eab_key_id: str = setting("", "Key id for external account binding, if the CA requires it.")
     eab_key_file: Path = setting(Path(), "File with the HMAC key (base64url) for external account binding.", kinds.FILE)

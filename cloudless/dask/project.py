@@ -22,7 +22,6 @@ from cloudless.wording import listed
 _WORKER_DIRECTORY: Final = "cloudless-dask"
 _WORKER_MODULES: Final = (
     "__init__",
-    "moved_modules",
     "dask/__init__",
     "dask/worker",
     "dask/links",

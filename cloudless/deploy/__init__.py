@@ -17,7 +17,6 @@ leftovers     routes and uploads that a project without an app no longer has
 deletion      checks a deletion by manifest
 versions      the two sides of a diff
 without_builder  keeps the deployed images of services with `build:`
-checks        single checks, under their released names
 """
 
 from __future__ import annotations

@@ -20,13 +20,19 @@ _REPLACED: Final = "compose.cloudless.dev/replaced"  # an annotation that no sto
 
 def check_manifests(fabric: Fabric, read: Parsed, *, consequence: str, erase_data: bool) -> None:
     """Raises CloudlessError if the manifests name another's resource, or their deletion erases protected data."""
-    from cloudless.deploy import checks
+    from cloudless.changes import owners
+    from cloudless.changes.change import Intent
+    from cloudless.deploy import preview
 
     for model in (project for project in read.projects if project.is_app):
         fabric.check_directory(model)
-    are_two = fabric.are_two_directories
-    checks.check_projects(fabric, read.documents, consequence=consequence, deleting=True, are_two_directories=are_two)
-    checks.check_kinds(fabric, read.manifests, consequence=consequence)
+    before = preview.Listed(fabric)
+    intent = Intent(from_files=True, are_two_directories=fabric.are_two_directories)
+    change = preview.change_of(before, read.documents, intent)
+    findings = [*owners.conflicts(change, deleting=True), *owners.other_kinds(change)]
+    preview.refuse(before, findings, read.documents, consequence)
+    for finding in findings:
+        fabric.note(finding.line())
     if not erase_data:
         keys = {manifest.key for manifest in read.manifests if COMPOSE_SERVICE in manifest.metadata.labels}
         refuse_erasure(fabric, keys, consequence=consequence)

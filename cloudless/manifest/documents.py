@@ -1,7 +1,6 @@
 """Defines the parser's result, and the document classes of workloads, nodes and namespaces.
 
-The classes of registered kinds are in `cloudless.resources`. Those that are named here are kept for compatibility; a
-new kind is not added to this module.
+The classes of registered kinds are in `cloudless.resources`.
 """
 
 from __future__ import annotations
@@ -22,9 +21,9 @@ from cloudless.resources.document import Document, document_class
 from cloudless.yamlfile.problem import FileProblem
 
 if TYPE_CHECKING:
-    from cloudless.resources.policy.manifest import PolicyManifest as PolicyManifest
-    from cloudless.resources.secret.manifest import SecretManifest as SecretManifest
-    from cloudless.resources.service.manifest import ServiceManifest as ServiceManifest
+    from cloudless.resources.policy.manifest import PolicyManifest
+    from cloudless.resources.secret.manifest import SecretManifest
+    from cloudless.resources.service.manifest import ServiceManifest
 
 D = TypeVar("D", bound=Document)
 
@@ -109,13 +108,6 @@ _FIELD_OF: Final[Mapping[str, str]] = {
     "Node": "nodes",
     "Namespace": "namespaces",
 }
-
-
-def __getattr__(name: str) -> type[Document]:
-    """Returns the class for `PolicyManifest`, `SecretManifest` or `ServiceManifest` on demand."""
-    if name not in ("PolicyManifest", "SecretManifest", "ServiceManifest"):
-        raise AttributeError(f"cloudless.manifest has no attribute {name!r}")
-    return CLASSES[name.removesuffix("Manifest")]
 
 
 @dataclass(frozen=True, slots=True)

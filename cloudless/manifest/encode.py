@@ -10,9 +10,7 @@ from typing import Any, Final
 import yaml
 
 from cloudless.core.node_spec import NodeSpec
-from cloudless.core.policy import PolicySpec
 from cloudless.core.rules import defaults
-from cloudless.core.service import ServiceSpec
 from cloudless.core.spec import Metadata, WorkloadSpec
 from cloudless.core.syntax import quantity
 from cloudless.manifest import schema
@@ -50,16 +48,6 @@ def manifest(metadata: Metadata, spec: WorkloadSpec) -> dict[str, Any]:
 
 def node_manifest(metadata: Metadata, spec: NodeSpec) -> dict[str, object]:
     return _manifest("Node", metadata, spec=spec)
-
-
-def policy_manifest(metadata: Metadata, spec: PolicySpec) -> dict[str, object]:
-    """Returns a Policy's manifest. It is kept for compatibility; use `document`."""
-    return _manifest("Policy", metadata, spec=spec)
-
-
-def service_manifest(metadata: Metadata, spec: ServiceSpec) -> dict[str, object]:
-    """Returns a Service's manifest. It is kept for compatibility; use `document`."""
-    return _manifest("Service", metadata, spec=spec)
 
 
 def encode(value: Any) -> dict[str, Any]:

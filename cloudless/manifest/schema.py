@@ -17,7 +17,6 @@ from typing import Any, Final, Literal, Union
 
 from cloudless import resources
 from cloudless.core.fields import KIND, manifest_key
-from cloudless.core.fields import camel as camel  # a released name
 from cloudless.core.node_spec import NodeSpec
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata, WorkloadSpec

@@ -70,7 +70,6 @@ class Sampler:
         self._left -= 1
 
 
-Beginnings = Sampler  # alias for the released name
 _sampler = Sampler()
 
 

@@ -42,6 +42,3 @@ class FileProblem:
         where = f"{self.file}:{self.line}" if self.line else self.file
         text = f"{where}: {self.path}: {self.message}" if self.path else f"{where}: {self.message}"
         return f"{text}; {self.remedy}" if self.remedy else text
-
-
-Problem = FileProblem  # its released name

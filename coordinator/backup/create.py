@@ -39,7 +39,7 @@ ReadIdentity = Callable[[], Mapping[str, bytes]]
 """Reads the identity files (ca/root.pem, tokens.key, ...) by path below the data directory. Blocks."""
 
 log = structlog.get_logger(__name__)
-tracer = trace.get_tracer("cloudless.backups.file_format")
+tracer = trace.get_tracer("cloudless.backup")
 
 
 @dataclass(frozen=True, slots=True)

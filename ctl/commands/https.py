@@ -35,7 +35,7 @@ def https(
     directory: Directory = "",
     ca_file: CaFile = None,
     contact: Annotated[
-        str | None, typer.Option("--contact", metavar="EMAIL", help="Address for the CA's notices; '' removes it.")
+        str | None, typer.Option("--contact", metavar="EMAIL", help="Address of the account at the CA; '' removes it.")
     ] = None,
     off: Annotated[bool, typer.Option("--off", help="Withdraw the agreement; certificates then expire.")] = False,
     format: options.DataOutput = "table",
@@ -115,5 +115,5 @@ def _described(acme: pb.GetAcmeResponse) -> str:
     if not acme.agreed:
         return f"the coordinator's settings name {name}, but lack acme.agree_to_terms, so nothing is ordered"
     source = ", by the coordinator's settings" if acme.source == "settings" else ""
-    contact = f"; its notices go to {table.safe(acme.contact)}" if acme.contact else ""
+    contact = f"; its account has the address {table.safe(acme.contact)}" if acme.contact else ""
     return f"the fabric orders the certificates of public names from {name}{source}{contact}"

@@ -21,7 +21,7 @@ from cloudless.wording import counted
 if TYPE_CHECKING:
     from cloudless.ctl.resources.dags.files import Bundle
     from cloudless.ctl.resources.dags.reading import Build
-    from cloudless.manifest import Parsed, Problem, Source
+    from cloudless.manifest import FileProblem, Parsed, Source
     from cloudless.manifest.workstation import Workstation
 
 SUFFIXES: Final = (".yaml", ".yml", ".json")
@@ -107,7 +107,7 @@ def read_sources(
     bundles: Sequence[Bundle] = (),
     offline: bool = True,
     build: Build | None = None,
-    is_shown: Callable[[Problem], bool] | None = None,
+    is_shown: Callable[[FileProblem], bool] | None = None,
 ) -> Parsed:
     """Works like `read_all`, for files that have been read. `is_shown` selects the warnings to print."""
     from cloudless.manifest import parse
@@ -146,7 +146,7 @@ def read_sources(
     return as_apps(parsed, sources, workstation)
 
 
-def refuse_problems(app: App, problems: Sequence[Problem], consequence: str = "") -> None:
+def refuse_problems(app: App, problems: Sequence[FileProblem], consequence: str = "") -> None:
     """Prints the first problems and raises InvalidArgument, if there are any."""
     if problems:
         for problem in problems[:PROBLEMS_SHOWN]:

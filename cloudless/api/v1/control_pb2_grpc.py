@@ -2501,7 +2501,7 @@ class ClusterServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Backup(self, request, context):
-        """Streams one consistent, checksummed backup file (cloudless.backups.file_format). It includes the keys, so its holder can
+        """Streams one consistent, checksummed backup file. It includes the keys, so its holder can
         impersonate the fabric.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)

@@ -13,7 +13,7 @@ import yaml
 from cloudless.client._authoring.expression import Expression, cel_of
 from cloudless.core.syntax import quantity
 from cloudless.errors import InvalidArgument
-from cloudless.manifest import Problem, Source, parse
+from cloudless.manifest import FileProblem, Source, parse
 from cloudless.yamlfile.loader import plain_kind
 
 _T = TypeVar("_T")
@@ -221,7 +221,7 @@ class WorkflowBuilder(_Steps):
             spec["onExit"] = [*self.on_exit._document()["steps"], *spec.get("onExit", ())]
         return yaml.dump({**head, "spec": spec}, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=120)
 
-    def _add_need(self, problem: Problem) -> bool:
+    def _add_need(self, problem: FileProblem) -> bool:
         """Adds the need that a compiler's problem asks for, and returns whether it did. Only those are added, because a
         redundant need would change a trigger rule's meaning."""
         if found := _MISSING_NEED.fullmatch(problem.remedy):

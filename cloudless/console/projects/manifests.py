@@ -20,7 +20,6 @@ from cloudless.console.host import Api
 from cloudless.console.projects import app_source, diffs
 from cloudless.console.projects.app_source import Revision
 from cloudless.console.projects.pasted import USE_THE_CLI as USE_THE_CLI
-from cloudless.console.projects.pasted import NoFiles as NoFiles  # the released name
 from cloudless.console.projects.pasted import Pasted, Reading, problem, read
 from cloudless.deploy import NOTHING, compose_apps, sequence
 from cloudless.deploy.fabric import Fabric

@@ -27,7 +27,6 @@ if TYPE_CHECKING:
 
 USE_THE_CLI: Final = "apply it with `cloudlessctl apply -f`"
 USE_COMPOSE: Final = "run `cloudlessctl compose up -d` in the project's directory"
-NoFiles: Final = ProjectFiles  # the released name
 _FROM_FILES: Final = ("seed-", "directory-", "file-", BIND_FILE)  # the prefixes of volumes that `binds` makes of files
 _Path = Annotated[str, msgspec.Meta(min_length=1, max_length=1000, pattern=r"\A[^\x00]*\Z")]
 _FILES: Final = msgspec.Meta(max_length=2000)

@@ -251,7 +251,3 @@ def _check_route_overlaps(facts: Facts) -> Iterator[Diagnosis]:
         yield Diagnosis(PROBLEM, "routes", text, "renumber that network, or change network.replicas")
     if facts.fabric and not taken:
         yield Diagnosis(OK, "routes", "no local network overlaps the replica network")
-
-
-Way = PathProbe  # alias for the released name
-Blockage = FirewallBlock  # alias for the released name

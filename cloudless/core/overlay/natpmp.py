@@ -45,6 +45,3 @@ def _read(message: bytes, asked: int, length: int) -> bytes:
     if refusal := int.from_bytes(message[2:4], "big"):
         raise ValueError(f"the router refused the request ({refusal})")
     return message
-
-
-Opened = PortMapping  # alias for the released name

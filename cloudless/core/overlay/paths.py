@@ -175,6 +175,3 @@ def preferred(sessions: Sequence[Condition], *, now: float) -> int:
         return doubtful, session.relayed, session.begun_by, -session.since
 
     return min(range(len(sessions)), key=rank)
-
-
-Care = SessionAction  # alias for the released name

@@ -68,9 +68,6 @@ class InvalidCron:
     remedy: str
 
 
-Problem = InvalidCron  # its released name
-
-
 @lru_cache(1)
 def zone_names() -> frozenset[str]:
     return frozenset(resources.files("tzdata").joinpath("zones").read_text("utf-8").split())

@@ -28,13 +28,13 @@ def check_maker(state: State, made_with: tuple[CredentialUse, ...]) -> None:
     if made_with:
         user = state.users.get(made_with[-1].actor.removeprefix("user/"))
         if user is not None and made_with[-1].id in user.revoked_credentials:
-            raise revoked(made_with[-1].id, user.name)
+            # Apply stores this remedy, so every release must spell it alike. `cloudlessctl` shows the current name.
+            raise revoked(made_with[-1].id, user.name, command="cloudlessctl cluster admin-context")
 
 
-def revoked(credential_id: str, user: str) -> Unauthenticated:
+def revoked(credential_id: str, user: str, *, command: str = "cloudlessctl user restore-access") -> Unauthenticated:
     return Unauthenticated(
         f"credential {credential_id} of user {user} has been revoked",
         reason="CredentialRevoked",
-        remedy="ask an administrator for a new context, or run `cloudlessctl cluster admin-context` on a "
-        "coordinator's machine",
+        remedy=f"ask an administrator for a new context, or run `{command}` on a coordinator's machine",
     )

@@ -12,9 +12,9 @@ from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.errors import InvalidArgument
 from cloudless.manifest import Parsed, Source, parse
 from cloudless.manifest.config_inlining import ConfigInliner
-from cloudless.manifest.documents import ServiceManifest
 from cloudless.resources.configmap.manifest import ConfigMapManifest
 from cloudless.resources.document import Document
+from cloudless.resources.service.manifest import ServiceManifest
 
 YAML: Final = frozenset({"application/yaml", "application/x-yaml", "text/yaml"})
 _PROBLEMS_SHOWN: Final = 10

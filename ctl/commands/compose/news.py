@@ -12,7 +12,7 @@ from cloudless.ctl.resources.volume.summary import protection_notes
 
 if TYPE_CHECKING:
     from cloudless.api.v1 import app_pb2, types_pb2
-    from cloudless.manifest import Problem
+    from cloudless.manifest import FileProblem
 
 NOTED: Final = "compose.cloudless.dev/noted"  # annotation of an app: digests of the warnings about its files
 _NOTED_MAX: Final = 100
@@ -34,7 +34,7 @@ class News:
     def _noted(self) -> str:
         return str(self._record.metadata.annotations.get(NOTED, "")) if self._record else ""
 
-    def is_new_warning(self, warning: Problem) -> bool:
+    def is_new_warning(self, warning: FileProblem) -> bool:
         """Records the warning, and returns whether the last deployment did not report it."""
         self._digests.add(digest := _digest(warning))
         return digest not in self._noted.split()
@@ -71,6 +71,6 @@ class News:
         return protection_notes(self._app, workloads, shown_name=self._project.names.volume)
 
 
-def _digest(warning: Problem) -> str:
+def _digest(warning: FileProblem) -> str:
     """Returns a short hash of the warning, without its line number, which every edit above it changes."""
     return hashlib.sha256(f"{warning.path}\n{warning.message}".encode(errors="replace")).hexdigest()[:6]

@@ -21,7 +21,7 @@ from cloudless.wording import listed
 
 if TYPE_CHECKING:
     from cloudless.api.v1 import types_pb2
-    from cloudless.manifest import Parsed, Problem, Source
+    from cloudless.manifest import FileProblem, Parsed, Source
     from cloudless.manifest.compose_model import ComposeModel
 
 
@@ -110,7 +110,7 @@ class Project:
         more: Sequence[Source] = (),
         offline: bool = False,
         consequence: str = "",
-        is_shown: Callable[[Problem], bool] | None = None,
+        is_shown: Callable[[FileProblem], bool] | None = None,
     ) -> Parsed:
         """Translates the project's files into the resources of an app.
 

@@ -1,7 +1,6 @@
 """`doctor` checks the whole fabric and suggests fixes. `cluster doctor` checks only the coordinators, one by one."""
 
 import contextlib
-from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Final
@@ -11,7 +10,6 @@ import typer
 from cloudless import build
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
-from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.ctl import renewal
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
@@ -31,7 +29,7 @@ from cloudless.problems.model import Facts
 from cloudless.problems.rules.coordinators import UNREACHABLE_STEP
 
 if TYPE_CHECKING:
-    from cloudless.api.v1 import ingress_pb2
+    pass
 
 _ALL_SILENT_STEP: Final = (
     "start it or check the network; if every coordinator is lost, see `cloudlessctl backup restore-fabric --help`"
@@ -137,7 +135,7 @@ def _statuses(asked: list[StatusReply]) -> list[control_pb2.GetStatusResponse]:
 def _fabric(app: App, statuses: list[control_pb2.GetStatusResponse]) -> list[Diagnosis]:
     """Returns the findings about nodes, workloads, data, routes, settings, logins and releases.
 
-    The facts are read here, not by `ListProblems`: this works without a leader and with older coordinators.
+    The facts are read here, not by `ListProblems`: this works without a leader.
     """
     facts, unread = read_facts(app, statuses, None)
     failures = [
@@ -149,7 +147,7 @@ def _fabric(app: App, statuses: list[control_pb2.GetStatusResponse]) -> list[Dia
         # Having a role in only some namespaces is not an error, but the report is incomplete.
         failures.append(Diagnosis(WARNING, "nodes", f"not checked: {error.message}", error.remedy))
     settings = shared_settings.compare(statuses, [view.node for view in facts.nodes or ()])
-    routes = [*from_outside.of_ingresses(facts.ingresses), *_earlier_routes(app, facts.ingresses)]
+    routes = from_outside.of_ingresses(facts.ingresses)
     releases = lost_releases.findings(app, facts.nodes or ())
     return [*findings_of(facts), *settings, *routes, *password_logins.findings(app), *releases, *failures]
 
@@ -166,19 +164,6 @@ def _smoke_tests(app: App, only: str) -> list[Diagnosis]:
             replace(finding, check=f"smoke test of {name}") for finding in smoke_test.run(app, name, needs_ingress=True)
         )
     return found
-
-
-def _earlier_routes(app: App, ingresses: Sequence[ingress_pb2.Ingress]) -> list[Diagnosis]:
-    """Returns the findings about Compose routes that an earlier release opened too widely."""
-    translated = (ingress for ingress in ingresses if COMPOSE_SERVICE in ingress.metadata.labels)
-    if not (routes := [ingress for ingress in translated if not ingress.spec.HasField("proxy")]):
-        return []
-    from cloudless.ctl.commands.doctor import earlier_routes  # it loads the Compose translator
-
-    try:
-        return list(earlier_routes.findings(app, routes))
-    except CloudlessError as error:
-        return [Diagnosis(WARNING, "exposure", f"earlier routes are not checked: {error.message}", error.remedy)]
 
 
 def _compare(asked: list[StatusReply]) -> list[Diagnosis]:

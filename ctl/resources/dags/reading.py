@@ -23,7 +23,7 @@ from cloudless.ctl.resources.dags.importing import Importer
 from cloudless.ctl.resources.dags.requirements import installed
 from cloudless.ctl.resources.dags.text import mentioned, texts_of
 from cloudless.errors import FailedPrecondition, InvalidArgument
-from cloudless.manifest import Parsed, Problem, Source, parse
+from cloudless.manifest import FileProblem, Parsed, Source, parse
 from cloudless.manifest.built_images import PinnedImage
 from cloudless.manifest.local_work import DagImage
 from cloudless.resources.document import Document
@@ -52,7 +52,9 @@ def with_dags(
 def compiled(parsed: Parsed, image: DagImage, description: Description, files: Sequence[str], namespace: str) -> Parsed:
     """Compiles the described DAGs to workflows, and returns `parsed` with them, their problems and their image."""
     findings, texts = Findings(), texts_of(image.code)
-    findings.warnings += [Problem(*notice.at, 0, "", notice.message, notice.remedy) for notice in description.notices]
+    findings.warnings += [
+        FileProblem(*notice.at, 0, "", notice.message, notice.remedy) for notice in description.notices
+    ]
 
     def code_of(file: str) -> str:
         """Returns the text of a file and of the files that it mentions."""
@@ -61,7 +63,7 @@ def compiled(parsed: Parsed, image: DagImage, description: Description, files: S
     found = compile_dags(description, findings, image=image.reference, code_of=code_of)
     if not description.dags and not description.errors:
         remedy = "create a DAG at the top level of the file, or call its @dag function there"
-        findings.problems.append(Problem(files[0], 0, 0, "", "no DAG is defined", remedy))
+        findings.problems.append(FileProblem(files[0], 0, 0, "", "no DAG is defined", remedy))
     image = replace(image, workflows=tuple(manifest["metadata"]["name"] for _, manifest in found))
 
     def located(items: Iterable[Any]) -> list[Any]:

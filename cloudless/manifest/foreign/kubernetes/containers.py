@@ -9,7 +9,6 @@ from typing import Final
 from cloudless.core.rules.container import CPU_LIMIT_MILLIS_MIN
 from cloudless.core.spec import Substitution
 from cloudless.core.syntax import quantity
-from cloudless.manifest.foreign.kubernetes.objects import ConfigMaps as ConfigMaps
 from cloudless.manifest.foreign.kubernetes.objects import ObjectIndex
 from cloudless.manifest.foreign.kubernetes.pod_environment import environment
 from cloudless.manifest.foreign.kubernetes_values import (

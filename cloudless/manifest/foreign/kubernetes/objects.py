@@ -63,9 +63,6 @@ class ObjectIndex:
         return found
 
 
-ConfigMaps = ObjectIndex  # kept for compatibility
-
-
 def service_of(endpoints: Node) -> str:
     """Returns the name of the Service that an Endpoints or EndpointSlice object belongs to."""
     if text_below(endpoints, "kind") == "Endpoints":

@@ -57,9 +57,6 @@ class Remark:
         return f"{self.located}; {self.remedy}" if self.remedy else self.located
 
 
-Finding = Remark  # its released name
-
-
 class Unreadable(Exception):
     """Reports that a file is not valid BPMN or DMN, or exceeds a limit."""
 

@@ -271,9 +271,6 @@ class RunDraft:
         return Advanced(run, changed, removed, tuple(self.history), self.cost)
 
 
-Draft = RunDraft  # its released name
-
-
 def _written_bytes(name: str, text: str) -> int:
     """Returns the bytes that writing the named value adds to the log entry, and charges one unit."""
     allowance.spend(1)

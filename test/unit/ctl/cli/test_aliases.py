@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 import typer
 
+from cloudless.coordinator.access.core import lineage
 from cloudless.ctl.aliases import ALIASES, respelt
 from cloudless.ctl.cli.tree import TOP, Group, root
 from cloudless.ctl.resources.replica.resource import REPLICA
@@ -90,6 +91,10 @@ def test_messages_name_no_alias() -> None:
     sources = ("agent", "cloudless", "console", "coordinator", "ctl", "deployments/install", "examples", "sdk")
     found = subprocess.run(["grep", "-rnIE", pattern, *sources], cwd=ROOT, capture_output=True, text=True, check=False)
     assert {line.partition(":")[0] for line in found.stdout.splitlines()} == REPLICATED
+
+
+def test_a_revoked_credential_is_told_the_current_command_in_every_client() -> None:
+    assert "`cloudlessctl user restore-access`" in lineage.revoked("key-1", "ada").remedy
 
 
 def test_a_replicated_remedy_is_shown_with_current_names() -> None:

@@ -28,7 +28,6 @@ from cloudless.manifest.foreign.compose.storage import (
     volume_settings,
 )
 from cloudless.manifest.foreign.compose.storage.contents import Content
-from cloudless.manifest.foreign.compose.storage.contents import content_of as content_of  # the released name
 from cloudless.manifest.foreign.compose.storage.mounts import Mount, Mounter, clean, mounts_of
 from cloudless.manifest.foreign.compose.values import put, set_entry, strings
 from cloudless.manifest.foreign.reading import Reader, Translation, word

@@ -9,7 +9,7 @@ from cloudless.coordinator.access.core.policy.rules import policy_violations
 from cloudless.core.policy import Policy
 from cloudless.core.rules import defaults
 from cloudless.manifest import Source, parse
-from cloudless.manifest.encode import policy_manifest, to_yaml
+from cloudless.manifest.encode import document, to_yaml
 
 EXAMPLES = Path(__file__).parents[5] / "config" / "examples"
 POLICIES = sorted((EXAMPLES / "policies").glob("*.yaml"))
@@ -61,7 +61,7 @@ def test_every_example_is_well_formed_and_survives_being_written_again(path):
     assert len(parsed.policies) == 1
     (policy,) = parsed.policies
     assert policy_violations(policy.metadata, policy.spec) == ()
-    again = parse([Source("again", to_yaml(policy_manifest(policy.metadata, policy.spec)))])
+    again = parse([Source("again", to_yaml(document(policy)))])
     assert not again.problems
     assert (again.policies[0].metadata, again.policies[0].spec) == (policy.metadata, policy.spec)
 

@@ -7,7 +7,8 @@ import base64
 import pytest
 
 from cloudless.core.secret import REGISTRY
-from cloudless.manifest import SecretManifest, Source, parse
+from cloudless.manifest import Source, parse
+from cloudless.resources.secret.manifest import SecretManifest
 
 FRAME = f"""\
 apiVersion: cloudless.dev/v1

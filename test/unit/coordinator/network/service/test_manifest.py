@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.manifest import Source, parse
-from cloudless.manifest.encode import service_manifest, to_yaml
+from cloudless.manifest.encode import document, to_yaml
 
 EXAMPLE = Path(__file__).parents[5] / "config" / "examples" / "services" / "web.yaml"
 HEAD = "apiVersion: cloudless.dev/v1\nkind: Service\nmetadata: {name: web}\nspec:\n"
@@ -109,6 +109,6 @@ def test_example_round_trips() -> None:
     parsed = parse([Source("service.yaml", EXAMPLE.read_bytes())])
     (service,) = parsed.services
     assert (parsed.problems, parsed.manifests, service.metadata.namespace) == ((), (), "default")
-    written = to_yaml(service_manifest(service.metadata, service.spec))
+    written = to_yaml(document(service))
     (again,) = parse([Source("again.yaml", written)]).services
     assert (again.metadata, again.spec) == (service.metadata, service.spec)
