@@ -264,7 +264,7 @@ acme:
   directory_url: ""
   # You agree to the CA's terms of service; nothing is ordered without this.
   agree_to_terms: false
-  # Email address of the account, for notices from the CA; optional.
+  # Email address of the account; optional. Let's Encrypt sends no expiry warnings.
   contact: ""
   # CA certificates that verify the directory (PEM); empty: public CAs.
   ca_file: ""

@@ -27,7 +27,7 @@ from cloudless.coordinator.access.secrets.key_controller import KeyController
 from cloudless.coordinator.backup import fence, restore
 from cloudless.coordinator.backup.schedule import ScheduledBackups
 from cloudless.coordinator.bootstrap import Identity
-from cloudless.coordinator.cluster import clone_detection, join, membership, move
+from cloudless.coordinator.cluster import clone_detection, join, membership, move, old_schema
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.cluster.administrators import AdministratorsFile
 from cloudless.coordinator.cluster.ca_renewal import IssuerRenewer
@@ -144,7 +144,11 @@ class Coordinator:
         join.claim_id(config)
         bootstrap.check_log(config)
         await self._open_store(restored)
-        store = self.store
+        store, staging = self.store, Staging(COORDINATOR)
+        if self._alone() and not staging.on_trial():
+            await old_schema.take_over(
+                store, config.id, log_schema=self.machine.schema, is_restored=restored is not None
+            )
         self.metrics_address = await self._serve_metrics(config.metrics)
         if config.metrics.listen_tls:
             guard = endpoint.guard(
@@ -207,7 +211,7 @@ class Coordinator:
             worker_steps=lambda keys: count_steps(engine_of(backend), keys),
             peers=peers,
             ready=lambda: self._serving and self.presence.ready,
-            staging=Staging(COORDINATOR),
+            staging=staging,
             usage_history=self.usage_history,
             take_backup=backups.take_now,
             supersede=fenced.supersede,

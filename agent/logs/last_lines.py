@@ -126,7 +126,7 @@ class LastLinesReporter:
             batch = dict(itertools.islice(self._pending.items(), ITEMS_PER_CALL))
             try:
                 await self.save(list(batch.values()))
-            except CloudlessError as error:  # also while a coordinator runs an older release
+            except CloudlessError as error:
                 if not self._failing:
                     log.info("last_lines.not_saved", cause=error.message)
                 self._failing = True

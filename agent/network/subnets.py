@@ -18,7 +18,7 @@ from cloudless.errors import Unavailable
 
 log = structlog.get_logger(__name__)
 
-# The fallback if the coordinators are too old to allocate subnets. Every node then uses this one, and its replicas are
+# The fallback until the coordinators have allocated a subnet. Every node then uses this one, and its replicas are
 # reachable only through host ports.
 LOCAL: Final = IPv4Network("10.88.0.0/24")
 _GIVEN_WITHIN_S: Final = 5.0

@@ -27,7 +27,7 @@ from cloudless.aio.streams import MessageStream
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.access_pb2 import AccessReport, AccessTable
-from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.api.v1.convert import to_proto
 from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressTable
 from cloudless.api.v1.service_pb2 import NodePortReport
 from cloudless.backups.control_plane.histories import RECOVERED_MIN
@@ -52,9 +52,7 @@ class Node(Protocol):
     ready: asyncio.Event
     revision: int
 
-    async def assign(
-        self, revision: int, assignments: Sequence[Assignment], granted: VerifiedAssignments | None = None
-    ) -> bool: ...
+    async def assign(self, revision: int, assignments: Sequence[Assignment], granted: VerifiedAssignments) -> bool: ...
 
     async def renew(self, renewal: Renewal) -> bool: ...
 
@@ -85,7 +83,7 @@ class Ingress(Protocol):
 class LinkServices:
     """Holds the dependencies that all links of a session share.
 
-    `open_channel` must not block. With `grants`, the link requests signed assignments. `journal_refused` returns why
+    `open_channel` must not block. `grants` verifies the signatures of assignments. `journal_refused` returns why
     the journal failed signature verification, if it did. With `learn_catalogue`, the link requests the service catalog,
     and passes all parts of an update in one call. A node without a `network` does not join the overlay. `learn_causes`
     receives the traceparents of each assignment set, by replica id, before the set is delivered.
@@ -99,7 +97,7 @@ class LinkServices:
     usage: Callable[[], NodeUsage]
     open_channel: Callable[[pb.OpenChannel, Stream], None]
     learn_coordinators: Callable[[tuple[str, ...]], None]
-    grants: AssignmentVerifier | None = None
+    grants: AssignmentVerifier
     journal_refused: Callable[[], str] = str
     learn_catalogue: Callable[[Sequence[pb.Catalogue]], None] | None = None
     network: Membership | None = None
@@ -159,7 +157,7 @@ class Link:
             wall_clock_ms=services.clock.now_ms(),
             assignments_revision=services.node.revision,
             only_with_leader=only_with_leader,
-            signed_assignments=services.grants is not None,
+            signed_assignments=True,
             journal_refused=services.journal_refused(),
             catalogue=services.learn_catalogue is not None,
             ingress=services.ingress is not None,
@@ -368,7 +366,7 @@ class Link:
             messages = [await self._assignments.get()]
             while not self._assignments.empty():
                 messages.append(self._assignments.get_nowait())
-            newest: tuple[int, Sequence[Assignment], VerifiedAssignments | None] | None = None  # supersedes older sets
+            newest: VerifiedAssignments | None = None  # supersedes older sets
             renewal: Renewal | None = None
             causes: dict[str, str] = {}
             for message in messages:
@@ -376,37 +374,29 @@ class Link:
                 match self._decode(message):
                     case Renewal() as renewal:
                         pass
-                    case (revision, _, _) as received if newest is None or revision >= newest[0]:
-                        newest, renewal = received, None
+                    case VerifiedAssignments() as granted if (
+                        newest is None or granted.lease.revision >= newest.lease.revision
+                    ):
+                        newest, renewal = granted, None
             if newest is not None:
-                revision, assignments, granted = newest
                 if self._services.learn_causes is not None:
                     self._services.learn_causes(causes)
-                # Coordinators of earlier versions send unsigned sets.
-                await self._services.node.assign(revision, assignments, *([granted] if granted else []))
+                await self._services.node.assign(newest.lease.revision, newest.assignments, newest)
                 if self._services.guard is not None:
                     self._services.guard.judged()
             if renewal is not None:
                 await self._services.node.renew(renewal)
 
-    def _decode(
-        self, message: pb.ConnectResponse
-    ) -> tuple[int, Sequence[Assignment], VerifiedAssignments | None] | Renewal | None:
+    def _decode(self, message: pb.ConnectResponse) -> VerifiedAssignments | Renewal | None:
         """Decodes an assignment set or a renewal. None if verification fails: the node keeps its current
         assignments."""
         grants = self._services.grants
         try:
-            match message.WhichOneof("message"):
-                case "assignments":
-                    plain = message.assignments
-                    return plain.revision, [from_proto(item, Assignment) for item in plain.assignments], None
-                case "signed_assignments" if grants is not None:
-                    self._fill_in_certificates(message.signed_assignments.lease)
-                    granted = grants.granted(message.signed_assignments)
-                    return granted.lease.revision, granted.assignments, granted
-                case "lease_renewal" if grants is not None:
-                    self._fill_in_certificates(message.lease_renewal)
-                    return grants.renewal(message.lease_renewal)
+            if message.HasField("lease_renewal"):
+                self._fill_in_certificates(message.lease_renewal)
+                return grants.renewal(message.lease_renewal)
+            self._fill_in_certificates(message.signed_assignments.lease)
+            return grants.granted(message.signed_assignments)
         except (Corrupt, Unauthenticated) as error:
             REFUSED.labels(error.reason).inc()
             log.error("assignments.refused", coordinator=self.coordinator_id, reason=error.reason, cause=error.message)
@@ -441,7 +431,7 @@ class Link:
                     self._sets.complete(message.signed_assignments)
                     self._config_maps.complete(message.signed_assignments)
                     await self._assignments.put(message)
-                case "assignments" | "lease_renewal":
+                case "lease_renewal":
                     await self._assignments.put(message)
                 case "report_ack":
                     sequence = message.report_ack.sequence

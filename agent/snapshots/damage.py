@@ -62,10 +62,7 @@ def write(volume: Path, found: DamageReport) -> None:
         if found == _NONE:
             (volume / _FILE).unlink(missing_ok=True)
         elif found != read(volume):
-            fields = dataclasses.asdict(found)
-            if not found.missing_paths:  # the previous release would read no report with it
-                del fields["missing_paths"]
-            write_private(volume / _FILE, json.dumps(fields).encode())
+            write_private(volume / _FILE, json.dumps(dataclasses.asdict(found)).encode())
 
 
 @contextlib.contextmanager

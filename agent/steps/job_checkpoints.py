@@ -23,8 +23,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger(__name__)
 
 PERIOD_S: Final = 30.0
-# The attempt is over, or the coordinators are too old to keep checkpoints.
-_UNWANTED: Final = ("StepNotAssigned", "AttemptEnded", "UpgradeNotFinished")
+_UNWANTED: Final = ("StepNotAssigned", "AttemptEnded")  # the attempt is over
 
 
 @dataclass(eq=False)
@@ -93,7 +92,6 @@ class JobCheckpoints:
                 return saving.checkpoint.problem
         except (CloudlessError, OSError) as error:
             log.warning("step.checkpoint_not_saved", replica=replica_id, cause=str(error))
-            # An older coordinator would take it for a problem of the output.
             return "" if isinstance(error, CloudlessError) and error.reason in _UNWANTED else str(error)
 
     async def _save(self, replica_id: str, step: StepAttempt, saving: _Saving) -> None:

@@ -248,7 +248,6 @@ class StepReporter:
                     outputs.read_large_output, directory, mask, unmasked
                 )
                 await self._upload(result.replica_id, step, "", {step_jobs.output_key(step): data}, None)
-            # An older coordinator sees only the problem.
             result.problem, result.problem_message, result.output_stored = error.reason, error.message, True
 
     async def _store_files(self, replica_id: str, step: StepAttempt, directory: Path) -> int:

@@ -51,7 +51,7 @@ class LeaseTracker:
     `boot_id` identifies this boot. `hardware_ms` is as `hardware_clock_ms`; None: the clock is known to run. Event loop
     only.
 
-    Without a lease (an older coordinator sent an unsigned set) nothing expires.
+    Nothing expires before the first lease.
     """
 
     def __init__(

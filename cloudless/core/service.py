@@ -138,13 +138,6 @@ class ServiceSpec:
     def has_virtual_ip(self) -> bool:
         return not self.headless and not self.external_name
 
-    @property
-    def needs_schema_14(self) -> bool:
-        """Returns whether it has a field that an older coordinator would drop."""
-        if self.aliases or self.all_ports or self.publish_not_ready or self.external_name:
-            return True
-        return any(port.auto_node_port or port.node_address or port.node_only for port in self.ports)
-
 
 @quick_frozen
 class Service:

@@ -21,8 +21,7 @@ from cloudless.core.type_hints import field_hints
 C = TypeVar("C", bound=type)
 E = TypeVar("E", bound=type[Enum])
 
-# Up to this schema, each command has a function that computes its schema, and released logs fix the results. Later
-# schemas use only declarations.
+# Declarations are complete only for later schemas. For these, `fsm.snapshot` has functions.
 LAST_BY_FUNCTION: Final = 16
 
 _MEMBERS: Final[dict[type, dict[Any, int]]] = {}

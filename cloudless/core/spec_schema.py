@@ -1,4 +1,7 @@
-"""Finds the log schema of a workload spec, from 14 on. Older coordinators and agents would drop its newer fields."""
+"""Finds the log schema of a workload spec, from 14 on. Older coordinators and agents would drop its newer fields.
+
+The results for released schemas must not change: apply counts the nodes that match a system workload by them.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,7 @@ def spec_schema_of(spec: s.WorkloadSpec) -> int:
     declared = schema_used(spec)
     if declared < ROOT_VOLUME_SCHEMA and any(map(root_mount, s.all_containers(spec))):  # older software refuses it
         return ROOT_VOLUME_SCHEMA
-    if declared < 18 and spec.step and has_newer_pattern(spec.step.redact):
+    if declared < 18 and spec.step and _has_newer_pattern(spec.step.redact):
         return 18
     if declared < 17 and granted_sysctls(spec):  # older agents refuse them
         return 17
@@ -30,13 +33,7 @@ def spec_schema_of(spec: s.WorkloadSpec) -> int:
     return declared or (14 if _has_newer_mount_path(spec) else 0)
 
 
-def needs_schema_14(spec: s.WorkloadSpec) -> bool:
-    """Returns whether software older than schema 14 would lose a field of the spec, or refuse one of its mount
-    paths."""
-    return bool(schema_used(spec)) or _has_newer_mount_path(spec)
-
-
-def has_newer_pattern(redact: Iterable[str]) -> bool:
+def _has_newer_pattern(redact: Iterable[str]) -> bool:
     """Returns whether `redact` has a pattern that needs schema 18; older software fails on the text that it should
     mask."""
     return not set(redact) <= {"email", "card"}

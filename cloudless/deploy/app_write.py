@@ -94,12 +94,12 @@ class AppWrite:
     def _send(
         self, fabric: Fabric, upload: Callable[[Parsed], None], awaiting: Callable[[_Write], app_pb2.ApplyAppResponse]
     ) -> app_pb2.ApplyAppResponse:
-        """Makes one attempt: a dry run if needed, the uploads, the deletion of joined workloads, and ApplyApp."""
-        self.request.await_images = True  # an older coordinator ignores it
+        """Makes one attempt: a dry run if needed, the uploads, and ApplyApp."""
+        self.request.await_images = True
         has_volumes = any(volume.persistent for manifest in self.read.manifests for volume in manifest.spec.volumes)
         self.request.merged[:] = [workload.metadata.name for workload in self.joined]
         changes: Sequence[app_pb2.AppChange] = ()
-        if self.joined or self.uploads or self.is_new or (has_volumes and self.read.projects):
+        if self.uploads or self.is_new or (has_volumes and self.read.projects):
             changes = self.dry_run(fabric).changes
             for request in self.uploads:
                 request.take_over = self.request.take_over
@@ -110,9 +110,6 @@ class AppWrite:
                 self.request.uploaded_volumes[:] = replaced
                 awaiting(lambda: self.dry_run(fabric))
             upload(self.read)
-            for workload in self.joined:  # an older coordinator would keep it as an orphan, beside its successor
-                if app_pb2.AppChange(kind="Workload", name=workload.metadata.name, changed="deleted") not in changes:
-                    fabric.delete("Workload", workload.metadata.namespace, workload.metadata.name)
         self.request.dry_run = False
         answer = awaiting(lambda: fabric.call(rpc.ApplyApp, self.request))
         new = {(change.kind, change.name) for change in changes if change.changed == "created"}

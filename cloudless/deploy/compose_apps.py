@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from cloudless.core.syntax.labels import COMPOSE_DIRECTORY, COMPOSE_ONE_OFF, COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.core.translated.compose_names import dns_label, label_value, repository, short_names
 from cloudless.deploy import Deployed
-from cloudless.errors import Conflict, FailedPrecondition
+from cloudless.errors import Conflict
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -26,24 +26,13 @@ KINDS: Final = (  # users come first
 
 
 def _listed(deployed: Deployed, kind: str, namespace: str, label: str = "") -> list[Any]:
-    """Lists a kind's records in a namespace, or none if an older coordinator does not know the kind."""
-    try:
-        return list(deployed.listed(kind, [(namespace, "")], label))
-    except FailedPrecondition as error:
-        if error.reason != "UpgradeNotFinished":
-            raise
-        return []  # an older coordinator does not know the kind
+    return list(deployed.listed(kind, [(namespace, "")], label))
 
 
 def find_app(deployed: Deployed, namespace: str, project: str) -> app_pb2.App | None:
     """Returns the app with the project's name, whatever its source, or None."""
     get = getattr(deployed, "get", None)  # a `Fabric` has it, and other callers can only list
-    try:
-        apps = [get("App", namespace, dns_label(project))] if get else _listed(deployed, "App", namespace)
-    except FailedPrecondition as error:
-        if error.reason != "UpgradeNotFinished":
-            raise
-        return None
+    apps = [get("App", namespace, dns_label(project))] if get else _listed(deployed, "App", namespace)
     return next((app for app in apps if app and app.metadata.name == dns_label(project)), None)
 
 

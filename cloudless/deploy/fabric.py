@@ -11,10 +11,11 @@ from typing import TYPE_CHECKING, Any, Final
 from cloudless.api import rpc
 from cloudless.api.call import Call
 from cloudless.api.methods import Request, Response, Unary
+from cloudless.core.oldest_release import refuse_outdated_coordinators
 from cloudless.core.syntax.labels import COMPOSE_CONTENT
 from cloudless.deploy import compose_apps
 from cloudless.errors import FailedPrecondition, NotFound
-from cloudless.resources import WORKLOAD, registered
+from cloudless.resources import NAMESPACE, WORKLOAD, registered
 
 if TYPE_CHECKING:
     from cloudless.api.v1 import types_pb2
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
     from cloudless.resources.document import Document
 
 _PAGE_SIZE: Final = 1000
-_PROPERTIES_SCHEMA: Final = 19
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -74,15 +74,11 @@ class Fabric:
 
     def check_schemas(self, documents: Sequence[Document], consequence: str = "") -> None:
         """Raises FailedPrecondition if a coordinator is too old for one of the documents."""
-        document = max(documents, key=lambda candidate: candidate.required_schema(), default=None)
-        if document is not None and document.required_schema():
+        stored = (document for document in documents if document.kind is not NAMESPACE)
+        document = max(stored, key=lambda candidate: candidate.required_schema(), default=None)
+        if document is not None:
             members = self.call(rpc.ListCoordinators, rpc.ListCoordinators.request()).coordinators
             check_schemas(members, document, program=self.program, consequence=consequence)
-
-    def judges_results(self) -> bool:
-        """Returns whether every coordinator's planner knows the properties of a state."""
-        members = self.call(rpc.ListCoordinators, rpc.ListCoordinators.request()).coordinators
-        return bool(members) and all(member.schema >= _PROPERTIES_SCHEMA for member in members)
 
     def are_two_directories(self, one: str, other: str) -> bool:
         """Returns whether both paths exist on the user's machine, and are different directories."""
@@ -121,9 +117,11 @@ class Fabric:
 
 
 def check_schemas(
-    members: Iterable[types_pb2.Coordinator], document: Document, *, program: str, consequence: str = ""
+    members: Sequence[types_pb2.Coordinator], document: Document, *, program: str, consequence: str = ""
 ) -> None:
-    """Raises FailedPrecondition (UpgradeNotFinished) if a coordinator would silently drop a field of the document."""
+    """Raises FailedPrecondition (ReleaseSkipped, UpgradeNotFinished) if a coordinator may silently drop a field of the
+    document."""
+    refuse_outdated_coordinators(members)
     for member in members:
         if 0 < member.schema < document.required_schema():
             raise FailedPrecondition(

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any, Final
 from cloudless.core.syntax.labels import COMPOSE_DIRECTORY, COMPOSE_PROJECT, COMPOSE_SERVICE, COMPOSE_UPLOAD
 from cloudless.core.translated.compose_names import label_value
 from cloudless.deploy import Deployed, compose_apps
-from cloudless.errors import FailedPrecondition
 
 if TYPE_CHECKING:
     from cloudless.api.v1 import types_pb2
@@ -26,12 +25,7 @@ def former_routes(deployed: Deployed, read: Parsed) -> list[tuple[str, str, str]
         (doc.key[0], doc.metadata.labels.get(COMPOSE_PROJECT), doc.metadata.labels[COMPOSE_SERVICE]) for doc in ours
     }
     stated = {document.key for document in ours if document.kind.name == "Ingress"}
-    try:
-        found = list(deployed.listed("Ingress", [document.key for document in ours], COMPOSE_SERVICE))
-    except FailedPrecondition as error:
-        if error.reason != "UpgradeNotFinished":
-            raise
-        return []  # an older coordinator does not know the method
+    found = list(deployed.listed("Ingress", [document.key for document in ours], COMPOSE_SERVICE))
     former = []
     for there in sorted(
         found, key=lambda route: any(field.name in _PROTECTIONS for field, _ in route.spec.ListFields())

@@ -1,7 +1,7 @@
 """Runs the planner on listed records.
 
 The coordinator plans each write. Only the client sees the whole of a change that takes several, knows the files and
-directories that it comes from, and can plan for a coordinator of an earlier release.
+directories that it comes from.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from cloudless.core.translated.config_digest import KUBERNETES_KIND
 from cloudless.core.translated.registry_logins import with_logins
 from cloudless.deploy import Deployed
 from cloudless.deploy.fabric import Fabric
-from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.errors import InvalidArgument
 from cloudless.manifest import Manifest
 from cloudless.manifest.documents import CLASSES
 from cloudless.resources.document import Document, field_types
@@ -90,11 +90,11 @@ class Listed:
 
 
 def _if_known(read: Callable[[], object]) -> Any | None:
-    """Returns the result of `read`, or None if an older coordinator lacks the kind or the name is invalid."""
+    """Returns the result of `read`, or None if the name is invalid."""
     try:
         return read()
-    except (FailedPrecondition, InvalidArgument) as error:
-        if error.reason not in ("UpgradeNotFinished", "InvalidSpec"):
+    except InvalidArgument as error:
+        if error.reason != "InvalidSpec":
             raise
         return None
 

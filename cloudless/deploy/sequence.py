@@ -148,7 +148,7 @@ class Deployment:
         )
         self._of_plain = planner.plan(preview.change_of(self._before, self._plain.documents, intent, self._routes))
         # The coordinator plans an app without a list of its namespace, but a build or another write would come first.
-        is_whole = bool(self.apps) and bool(read.builds or self._plain.documents or not fabric.judges_results())
+        is_whole = bool(self.apps) and bool(read.builds or self._plain.documents)
         self._intent = intent
         self._of_apps = [app.plan(self._before, intent, is_whole=is_whole) for app in self.apps]
 

@@ -104,8 +104,8 @@ class Writes:
         return outcomes
 
     def _ingresses(self, puts: Sequence[tuple[Document, object]]) -> list[Outcome]:
-        """Writes them in batches, and returns the outcomes of the first ones. It stops at a batch that is refused, also
-        by an older coordinator, because single puts then show which ingress is the cause."""
+        """Writes them in batches, and returns the outcomes of the first ones. It stops at a batch that is refused,
+        because single puts then show which ingress is the cause."""
         outcomes: list[Outcome] = []
         with suppress(CloudlessError):
             for start in range(0, len(puts), _BATCH):

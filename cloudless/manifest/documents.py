@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from cloudless.core.namespace_spec import NamespaceSpec, validate_namespace
 from cloudless.core.node_spec import NodeSpec, validate_node
 from cloudless.core.spec import WorkloadSpec
-from cloudless.core.spec_schema import spec_schema_of
 from cloudless.core.violations import Violation
 from cloudless.manifest.compose_model import ComposeModel
 from cloudless.manifest.local_work import DagImage, ImageBuild, VolumeUpload
@@ -36,9 +35,6 @@ class Manifest(Document):
 
     kind = WORKLOAD
     field_docs = {"metadata": "Names the workload.", "spec": "The desired containers, replica count and placement."}
-
-    def schema(self) -> int:
-        return spec_schema_of(self.spec)
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any, ClassVar, Protocol, Self, TypeVar
 
 from cloudless.core.fields import Declarations
-from cloudless.core.since import LAST_BY_FUNCTION, schema_used
+from cloudless.core.since import schema_used
 from cloudless.core.spec import Metadata
 from cloudless.core.violations import Violation
 from cloudless.resources import Kind
@@ -89,13 +89,9 @@ class Document:
         validate = type(self).validate
         return () if validate is None else validate(self.metadata, self.body()["spec"])
 
-    def schema(self) -> int:
-        """Returns the log schema of fields that an older coordinator would drop unnoticed; 0 if there are none."""
-        return 0
-
     def required_schema(self) -> int:
-        """Returns `schema`, or that of a newer field which declares its own."""
-        return max(self.schema(), schema_used(self, LAST_BY_FUNCTION))
+        """Returns the newest log schema that a field of the document declares; 0 if none does."""
+        return schema_used(self)
 
     def rank(self) -> int:
         """Returns the order among documents of one kind: `apply` writes lower ranks first and `delete` removes them

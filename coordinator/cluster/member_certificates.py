@@ -9,10 +9,7 @@ from typing import Final
 
 import structlog
 
-from cloudless.coordinator.access.core import lineage
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.authority import (
-    SINCE,
     MemberCertificate,
     RecordCertificates,
     authority_of,
@@ -40,7 +37,7 @@ def record_of(certificate: CertificateInfo, root_sha256: str) -> MemberCertifica
 
 
 def described(certificate: CertificateInfo, root_sha256: str) -> MemberCertificate:
-    """Returns the record of `record_of` with the fields that need `lineage.SCHEMA`."""
+    """Returns the record of `record_of` with its description and lineage."""
     record = record_of(certificate, root_sha256)
     return replace(record, description=certificate.description, created_at_ms=issued_at_ms(certificate))
 
@@ -48,10 +45,9 @@ def described(certificate: CertificateInfo, root_sha256: str) -> MemberCertifica
 async def record_issued(store: Store[State], certificate: CertificateInfo, root_sha256: str) -> None:
     """Records a user's key. The certificate is issued even if this fails, because renewal works without a leader."""
     state, record = store.snapshot.state, record_of(certificate, root_sha256)
-    if versions.schema_of_all(state) < SINCE or not changes_record(state, record):
+    if not changes_record(state, record):
         return
-    if versions.schema_of_all(state) >= lineage.SCHEMA:
-        record = described(certificate, root_sha256)
+    record = described(certificate, root_sha256)
     try:
         async with asyncio.timeout(RECORD_TIMEOUT_S):
             await store.propose(RecordCertificates((record,)), actor=_ACTOR)

@@ -14,6 +14,7 @@ from prometheus_client import Gauge
 from cloudless.aio.clock import Clock
 from cloudless.build import version
 from cloudless.coordinator.cluster.addresses import Directory
+from cloudless.coordinator.cluster.old_schema import refuse_skipped_release
 from cloudless.coordinator.core.commands import AnnounceCoordinator
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
@@ -70,8 +71,9 @@ class Readiness:
     async def run(self) -> None:
         """Catches up, then keeps the readiness and the announcement current until cancelled. Raises FailedPrecondition:
         WrongTrustDomain (the log belongs to another fabric), CoordinatorTooOld (the log may hold entries that this
-        version does not understand), CoordinatorRemoved."""
+        version does not understand), ReleaseSkipped (see `old_schema`), CoordinatorRemoved."""
         await self._catch_up()
+        refuse_skipped_release(self._store.snapshot.state, self._directory.coordinator_id, on_trial=self._on_trial())
         await self._announce()  # before readiness, so that a caller that waited for it sees no further startup write
         await self._set(True)
         self._first.set()

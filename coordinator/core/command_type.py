@@ -16,5 +16,5 @@ class CommandType[C: Command]:
     apply: Callable[[Transition, C], ApplyResult]  # deterministic; rejects a command by raising a CloudlessError
     _: KW_ONLY
     since: int  # the log schema that introduced the command
-    needs: Callable[[C], int] | None = None  # the schema that a command needs, if later schemas added fields
+    needs: Callable[[C], int] | None = None  # the schema that a command needs, if its declared fields do not show it
     remembered: bool = True  # False: a retry is harmless, so the result is not kept in the deduplication cache

@@ -6,6 +6,9 @@ newer schema than the oldest member's are not proposed. New commands become avai
 
 The fabric's `level` never falls: a coordinator that would lower it is rejected when it joins or starts. A lagging
 member can therefore only underestimate the level, which is safe.
+
+No proposer knows a schema before `OLDEST_SCHEMA`. At such a level, only the commands that raise it are proposed
+(`cluster.old_schema`).
 """
 
 from cloudless.coordinator.core.commands import Command
@@ -21,6 +24,7 @@ from cloudless.coordinator.core.schemas import (
 )
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import Coordinator
+from cloudless.core.oldest_release import OLDEST_SCHEMA
 from cloudless.core.remembered import remembered
 from cloudless.errors import FailedPrecondition
 
@@ -81,6 +85,12 @@ def refusal(command: Command, state: State, *, needed: int, known: int = SCHEMA)
         reason="UpgradeNotFinished",
         remedy=f"upgrade coordinator {behind.id}, or remove it: cloudlessctl cluster remove {behind.id}",
     )
+
+
+def outdated_members(state: State) -> list[Coordinator]:
+    """Returns the coordinators whose last announcement has a schema before `OLDEST_SCHEMA`, by id."""
+    members = (member for _, member in sorted(state.coordinators.items()) if not member.removed)
+    return [member for member in members if member.schema < OLDEST_SCHEMA]
 
 
 def too_old(state: State, coordinator_id: str, *, schema: int) -> FailedPrecondition | None:

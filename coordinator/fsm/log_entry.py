@@ -5,11 +5,11 @@ from typing import TYPE_CHECKING, Union
 from google.protobuf.message import DecodeError
 
 from cloudless.api.v1 import convert, log_pb2
-from cloudless.coordinator.access.core import audit
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.fsm.registry import COMMANDS, schema_of
 from cloudless.core.access.audit import AuditRecord
+from cloudless.core.oldest_release import OLDEST_SCHEMA
 from cloudless.core.quick import quick_frozen, replace
 
 if TYPE_CHECKING:
@@ -46,10 +46,6 @@ class Entry:
 def encode(entry: Entry) -> bytes:
     """Returns the entry's bytes for the log. Raises ValueError when a number does not fit its field."""
     schema = schema_of(entry.command)
-    if entry.since_index:
-        schema = max(schema, schemas.REPEATS_SCHEMA)
-    if entry.audit is not None:
-        schema = max(schema, audit.LOG_SCHEMA)
     return convert.encode(entry if entry.schema == schema else replace(entry, schema=schema), log_pb2.RaftEntry)
 
 
@@ -66,11 +62,6 @@ def decode(data: bytes, *, known: int = schemas.SCHEMA) -> Entry:
             raise ValueError(f"log entry has schema {schema}, this version knows 1 to {limit}")
     if command is None:
         raise ValueError("log entry holds no command of this version")
-    if schema < schemas.SCHEMA:
-        if schema < schema_of(command):
-            raise ValueError(f"log entry has schema {schema}, which has no such {type(command).__name__}")
-        if entry.since_index and schema < schemas.REPEATS_SCHEMA:
-            raise ValueError(f"log entry has schema {schema}, which knows no since_index")
-        if entry.audit is not None and schema < audit.LOG_SCHEMA:
-            raise ValueError(f"log entry has schema {schema}, which knows no audit record")
+    if schema < schemas.SCHEMA and max(schema, OLDEST_SCHEMA) < schema_of(command):
+        raise ValueError(f"log entry has schema {schema}, which has no such {type(command).__name__}")
     return entry

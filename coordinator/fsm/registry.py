@@ -27,8 +27,9 @@ from cloudless.coordinator.fsm.apply import (
     volumes,
     workloads,
 )
+from cloudless.core.oldest_release import OLDEST_SCHEMA
 from cloudless.core.quick import quick_frozen
-from cloudless.core.since import LAST_BY_FUNCTION, finders
+from cloudless.core.since import finders
 from cloudless.errors import InvalidArgument
 
 _BUILT_IN: Final = (
@@ -101,14 +102,11 @@ TABLES: Final[tuple[Table[Any], ...]] = (
 DISK_TABLES: Final[tuple[DiskTable, ...]] = tuple(
     table for module in _MODULES for table in getattr(module, "DISK_TABLES", ())
 )
-_SCHEMA_USED: Final = finders(LAST_BY_FUNCTION)
+_SCHEMA_USED: Final = finders(OLDEST_SCHEMA)
 
 
 def schema_of(command: Command) -> int:
-    """Returns the oldest log schema that can represent the whole command."""
+    """Returns the oldest log schema that can represent the whole command, and at least `OLDEST_SCHEMA`."""
     declared = COMMANDS[type(command)]
-    since, needs = declared.since, declared.needs
-    schema = _SCHEMA_USED[type(command)](command)
-    if needs is not None and (needed := needs(command)) > schema:
-        schema = needed
-    return schema if schema > since else since
+    needed = 0 if declared.needs is None else declared.needs(command)
+    return max(OLDEST_SCHEMA, declared.since, needed, _SCHEMA_USED[type(command)](command))

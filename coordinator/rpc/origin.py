@@ -1,7 +1,6 @@
 """Finds the lineage of a credential that the current call makes."""
 
 from cloudless.coordinator.access.core import lineage
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.authority import certificate_id, recorded
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import Principal, current
@@ -14,11 +13,8 @@ def credential_id(caller: Principal) -> str:
 
 
 def of_caller(backend: Backend) -> tuple[CredentialUse, ...]:
-    """Returns the caller's lineage extended by this use; empty during an upgrade, while a coordinator could not store
-    it."""
+    """Returns the caller's lineage extended by this use."""
     state, caller = backend.state, current().caller
-    if versions.schema_of_all(state) < lineage.SCHEMA:
-        return ()
     own = caller if caller.token_id else recorded(state, caller.actor, caller.public_key_sha256)
     use = CredentialUse(credential_id(caller), caller.actor, backend.clock.now_ms())
     return lineage.extended(own.made_with if own else (), use)

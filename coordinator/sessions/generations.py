@@ -10,7 +10,6 @@ import structlog
 
 from cloudless.aio.clock import Clock
 from cloudless.api.v1 import session_pb2
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.volumes.core import generations as rules
@@ -63,9 +62,7 @@ class SessionGeneration:
         state = self._store.snapshot.state
         refused = RefusedDevice(older, max(self._stored, 0), self._address, machine_id_of(self._boot_id))
         known = generation_of(state, self._node_id).refused
-        if versions.schema_of_all(state) < rules.SCHEMA or not rules.is_news(
-            known, refused, now_ms=self._clock.now_ms()
-        ):
+        if not rules.is_news(known, refused, now_ms=self._clock.now_ms()):
             return
         try:
             async with asyncio.timeout(_RECORD_TIMEOUT_S):
@@ -83,7 +80,7 @@ class SessionGeneration:
     def offer(self) -> int:
         """Returns the next generation if one is due, else 0. The local state must be current."""
         snapshot, now_ms = self._store.snapshot, self._clock.monotonic_ms()
-        if not self._is_kept or versions.schema_of_all(snapshot.state) < rules.SCHEMA:
+        if not self._is_kept:
             return 0
         known = generation_of(snapshot.state, self._node_id)
         if self._offered_at_ms is None and known.instance_id == self._instance_id:
@@ -106,8 +103,6 @@ class SessionGeneration:
         state, index = self._store.snapshot.state, self._store.snapshot.index
         is_newer = self._stored > generation_of(state, self._node_id).generation
         if not (is_newer or rules.may_follow_former(state, self._node_id, index=index)):
-            return None
-        if versions.schema_of_all(state) < rules.SCHEMA:
             return None
         return RecordGeneration(self._node_id, max(self._stored, 0), self._instance_id)
 

@@ -83,7 +83,7 @@ class _NoPeers:
 class SessionHub:
     """Owns all sessions of one coordinator. `coordinator_addresses` is called for each Welcome and whenever the
     coordinators' records change. `peers` reaches the other coordinators. `signer` signs the assignments that nodes
-    store (None: they are sent unsigned). `services_network` is the range of virtual IPs. `new_channel_id` returns
+    store. `services_network` is the range of virtual IPs. `new_channel_id` returns
     unguessable ids, and `jitter` returns numbers in [0, 1). `admit` may refuse a node by its Hello."""
 
     def __init__(
@@ -93,9 +93,9 @@ class SessionHub:
         config: SessionConfig,
         coordinator_addresses: Callable[[], Sequence[str]] | Sequence[str],
         *,
+        signer: Signer,
         coordinator_id: str = "",
         peers: Peers | None = None,
-        signer: Signer | None = None,
         services_network: str = "",
         network: NetworkConfig = NetworkConfig(),  # noqa: B008 (frozen)
         new_channel_id: Callable[[], str] = lambda: secrets.token_urlsafe(24),

@@ -63,9 +63,6 @@ class ReliabilityRecorder(LeaderLoop):
     async def lead(self, term: int) -> None:
         """Records the reliability of a few nodes: those with failed starts first, then those with stale records."""
         state = self._store.snapshot.state
-        if not records.is_supported(state):
-            self._failed_starts.clear()
-            return
         now_ms = self._clock.monotonic_ms()
         if now_ms >= self._look_at_ms and not self._old:
             self._look_at_ms = now_ms + _LOOK_MS

@@ -19,7 +19,7 @@ from cloudless.aio.streams import MessageStream
 from cloudless.aio.tasks import cancel_all
 from cloudless.aio.waiting import wait_for_event
 from cloudless.api.v1 import session_pb2, types_pb2
-from cloudless.api.v1.convert import fill, from_proto
+from cloudless.api.v1.convert import from_proto
 from cloudless.api.v1.sleep_pb2 import WakeRequest
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core.authority import authority_of
@@ -81,7 +81,7 @@ class AgentSession:
         addresses: Callable[[], Sequence[str]],
         leaderless: Callable[[], bool],
         fabric_interval_ms: Callable[[], int] = int,
-        signer: Signer | None = None,
+        signer: Signer,
         catalogue: Catalogue | None = None,
         maps: NetworkMaps | None = None,
         call: Callable[[str], None] = lambda node_id: None,
@@ -145,9 +145,7 @@ class AgentSession:
         self._assignments: tuple[Assignment, ...] | None = None
         self._volumes: tuple[AssignedVolume, ...] = ()
         self._volume_tasks: tuple[VolumeTask, ...] = ()
-        self._assignment_signer: AssignmentSigner | None = None  # None: the agent is of an earlier version
-        if signer is not None and hello.signed_assignments:
-            self._assignment_signer = AssignmentSigner(signer, node_id, clock, patches=hello.assignment_patches)
+        self._assignment_signer = AssignmentSigner(signer, node_id, clock, patches=hello.assignment_patches)
         self._map_view = None if maps is None else MapView(maps, node_id)
         self._catalogue: CatalogueView | None = None  # None: the agent did not request it
         if catalogue is not None and hello.catalogue:
@@ -431,7 +429,7 @@ class AgentSession:
                 self._heartbeat_ack = None
                 ack = self._acknowledgement(sequence)
                 await self._send(heartbeat_ack=ack)
-                if self._assignment_signer is not None and self._assignment_signer.renewal_due() and not ack.leaderless:
+                if self._assignment_signer.renewal_due() and not ack.leaderless:
                     await self._send(lease_renewal=self._assignment_signer.renewal())
             if (sequence := self._report_ack) is not None:
                 self._report_ack = None
@@ -462,7 +460,7 @@ class AgentSession:
             fabric_ms=self._fabric_interval_ms(),
             battery_ms=config.heartbeat_interval_battery_ms,
             usage=self.usage,
-            renewal_ms=None if self._assignment_signer is None else self._assignment_signer.interval_ms,
+            renewal_ms=self._assignment_signer.interval_ms,
             is_resting=self._is_resting(),
         )
 
@@ -507,16 +505,10 @@ class AgentSession:
             now=assignments,
             traceparent_at=self._store.traceparent,
         ) as traceparents:
-            if self._assignment_signer is not None:
-                granted = self._assignment_signer.grant(snapshot.index, assignments, volumes, tasks)
-                for part in self._assignment_signer.config_maps.parts():
-                    await self._send(config_map_part=part)
-                await self._send(signed_assignments=granted, traceparents=traceparents)
-            else:
-                message = session_pb2.AssignmentSet(revision=snapshot.index)
-                for assignment in assignments:
-                    fill(assignment, message.assignments.add())
-                await self._send(assignments=message, traceparents=traceparents)
+            granted = self._assignment_signer.grant(snapshot.index, assignments, volumes, tasks)
+            for part in self._assignment_signer.config_maps.parts():
+                await self._send(config_map_part=part)
+            await self._send(signed_assignments=granted, traceparents=traceparents)
         if tasks and tasks != self._volume_tasks:
             self._generation.data_is_copied()
         self._assignments, self._volumes, self._volume_tasks = assignments, volumes, tasks

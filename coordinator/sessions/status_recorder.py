@@ -21,7 +21,6 @@ from cloudless.coordinator.core.commands import RecordEvent, ReportedReplica, Re
 from cloudless.coordinator.core.health.liveness import changed_reports
 from cloudless.coordinator.core.health.records import SKEW_STEP_MS, recordable, skew_to_record, with_health
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.network.core import port_reports, subnets
 from cloudless.coordinator.sessions.egress_events import EgressDenials
 from cloudless.coordinator.sessions.generations import SessionGeneration
@@ -30,8 +29,6 @@ from cloudless.coordinator.sessions.tracing import reporting
 from cloudless.coordinator.sessions.volume_recorder import VolumeRecorder
 from cloudless.coordinator.store.store import Store
 from cloudless.core.model import DeviceInfo, NodeState, NodeUsage, ReplicaStatus, Severity
-from cloudless.core.replacing import replace
-from cloudless.core.translated import image_volumes
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound, PermissionDenied, Unavailable
 from cloudless.observe.replica_text import masked_status
 
@@ -201,7 +198,7 @@ class StatusRecorder:
             if replica is None or replica.node_id != self._node_id:
                 del self._latest[replica_id]
                 self._sizes.pop(replica_id, None)
-            elif replica.status != _storable(said, self._store.snapshot.state).status or said.gone:
+            elif replica.status != said.status or said.gone:
                 self._reports.setdefault(replica_id, said)
                 self._due.set()
 
@@ -247,9 +244,9 @@ class StatusRecorder:
         state = self._store.snapshot.state
         told, device = self._device, self._device
         if device is not None:
-            device = recordable(device, state)
+            device = recordable(device)
         changed = device is not None and device != node.device and not self._device_refused
-        skew_ms = skew_to_record(node, self._skew_ms(), state)
+        skew_ms = skew_to_record(node, self._skew_ms())
         if node.state is NodeState.READY and not changed and skew_ms is None:
             return
         command = ReportNode(
@@ -273,7 +270,7 @@ class StatusRecorder:
     async def _record_network(self) -> None:
         """Proposes the node's endpoints and subnets, if they differ from the stored ones."""
         state, told = self._store.snapshot.state, self._endpoints
-        if told is None or self._maps is None or not subnets.is_understood(state):
+        if told is None or self._maps is None:
             return
         node = state.nodes.get(self._node_id)
         if node is None:
@@ -360,9 +357,7 @@ class StatusRecorder:
         sequence = self._report_sequence
         try:
             state = self._store.snapshot.state
-            worthwhile = changed_reports(
-                state, self._node_id, (_storable(report, state) for report in reports.values())
-            )
+            worthwhile = changed_reports(state, self._node_id, reports.values())
             REPORTS.labels("unchanged").inc(len(reports) - len(worthwhile))
             await self._record_unsigned(worthwhile)
             for batch in self._entries(worthwhile):
@@ -409,20 +404,6 @@ class StatusRecorder:
                 await self._store.propose(command, actor=f"node/{self._node_id}")
         except TimeoutError:
             raise Unavailable("the report was not committed in time", reason="NotRecordedInTime") from None
-
-
-def _storable(report: ReportedReplica, state: State) -> ReportedReplica:
-    """Returns the report without fields that an older coordinator would drop: one refused report would block the node's
-    others."""
-    containers = report.status.containers
-    if schema_of_all(state) >= image_volumes.SCHEMA or not any(
-        container.requested_volumes or container.tag_digest or container.image_port for container in containers
-    ):
-        return report
-    containers = tuple(
-        replace(container, requested_volumes=(), tag_digest="", image_port=0) for container in containers
-    )
-    return replace(report, status=replace(report.status, containers=containers))
 
 
 def _device(message: types_pb2.DeviceInfo) -> DeviceInfo:

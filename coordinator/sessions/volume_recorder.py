@@ -6,12 +6,11 @@ from typing import Final
 from cloudless.aio.clock import Clock
 from cloudless.api.v1 import session_pb2
 from cloudless.api.v1.convert import from_proto
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import ReportVolumes
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core import headroom
 from cloudless.coordinator.volumes.core.reports import report_of
-from cloudless.coordinator.volumes.core.table import SCHEMA, VOLUMES_MAX
+from cloudless.coordinator.volumes.core.table import VOLUMES_MAX
 from cloudless.core.model import NodeUsage, VolumeObservation
 
 USE_INTERVAL_MS: Final = 5_000  # minimum time between a node's entries that only update volume usage
@@ -44,7 +43,7 @@ class VolumeRecorder:
 
     def _report(self, state: State) -> ReportVolumes | None:
         """Returns the command that records the node's observed volumes, or None if none is due."""
-        if not self._observations or versions.schema_of_all(state) < SCHEMA:
+        if not self._observations:
             return None
         with_use = self._clock.monotonic_ms() >= self._use_due_ms
         return report_of(state, self._node_id, self._observations, with_use=with_use, told=self._told)

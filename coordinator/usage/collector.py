@@ -119,7 +119,7 @@ class UsageCollector:
                 async with asyncio.timeout(_COPY_TIMEOUT_S):
                     await copies.fill_from(self._history, other, self._fetch, now_minute=minute)
                 self._copy_at_ms[other] = now_ms + _COPY_MS
-            except (CloudlessError, TimeoutError) as error:  # it is down, or of an older release
+            except (CloudlessError, TimeoutError) as error:  # it is down
                 log.debug("usage_history.not_copied", coordinator=other, cause=str(error))
 
     async def _collect_from(self, node_id: str) -> None:

@@ -7,7 +7,6 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Protocol, runtime_checkable
 
-from cloudless.coordinator.access.core import audit
 from cloudless.coordinator.core import schemas, versions
 from cloudless.coordinator.core.disk_table import DiskTable
 from cloudless.coordinator.core.outcome import ApplyResult, Change
@@ -120,14 +119,11 @@ class FabricMachine:
     ) -> bytes:
         """Encodes a log entry. Raises FailedPrecondition (UpgradeNotFinished) if a member does not understand its
         command yet."""
-        understood = versions.schema_of_all(state, known=self.schema)
-        if understood < schemas.SCHEMA:
+        if versions.schema_of_all(state, known=self.schema) < schemas.SCHEMA:
             refusal = versions.refusal(command, state, needed=registry.schema_of(command), known=self.schema)
             if refusal is not None:
                 raise refusal
-        if understood < schemas.REPEATS_SCHEMA:
-            since_index = 0
-        record = self._audited(command, request_id, actor) if understood >= audit.LOG_SCHEMA else None
+        record = self._audited(command, request_id, actor)
         return log_entry.encode(
             log_entry.Entry(schemas.SCHEMA, request_id, issued_at_ms, actor, command, traceparent, since_index, record)
         )

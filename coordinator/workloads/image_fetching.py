@@ -2,14 +2,12 @@
 
 import asyncio
 from collections.abc import Callable
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.convert import fill
 from cloudless.coordinator.access.core.policy.placement import policies_of
 from cloudless.coordinator.access.core.policy.signing import signatures_of
-from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.services.channels import frames
 from cloudless.coordinator.workloads.core.image_digests import digests_of
@@ -17,15 +15,13 @@ from cloudless.coordinator.workloads.core.preparation import stops_first
 from cloudless.coordinator.workloads.core.start_obstacles import Fetched, StartObstacle, pulling_nodes
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.rules import security
-from cloudless.core.rules.image import DIGESTS_SCHEMA, pull_policy
-from cloudless.core.spec import Container, ImagePullPolicy, SecurityContext, WorkloadSpec, all_containers
+from cloudless.core.spec import Container, SecurityContext, WorkloadSpec, all_containers
 from cloudless.errors import CloudlessError
 
 if TYPE_CHECKING:
     from cloudless.coordinator.sessions.hub import SessionHub
 
 _NODES_AT_ONCE: Final = 16
-_BUILT_IN: Final = "builtin.cloudless.invalid/"
 # These say nothing about the image. A node's coordinator may not have applied the entry that grants the secrets yet.
 _PASSING: Final = ("SecretNotAssigned", "CredentialsUnavailable", "TooManyChannels", "PullCancelled")
 _OF_USERS: Final = ("UnknownUser", "RunAsNonRoot")
@@ -100,27 +96,10 @@ class _Node:
         request = pb.PullImageOpen(reference=name, digest=digests_of(record).get(name, ""))
         request.pull_secrets.namespace = record.metadata.namespace
         request.pull_secrets.names.extend(secret.name for secret in record.spec.image_pull_secrets)
-        if self._device.spec_schema < REVISIONS_SCHEMA:
-            if self._device.spec_schema >= DIGESTS_SCHEMA and container.image and not name.startswith(_BUILT_IN):
-                await self._fetch_on_older_agent(request, container)
-            return ""
         fill(container, request.container)
         for demand in signatures_of(policies_of(self._state), record.metadata, record.spec):
             fill(demand, request.signatures.add())
         return await self._ask(pb.OpenChannel(pull_image=request))
-
-    async def _fetch_on_older_agent(self, request: pb.PullImageOpen, container: Container) -> None:
-        """Pulls an image on an older agent, which ignores the pull policy and uses pull secrets only for a resolved
-        tag."""
-        lookup = pb.ResolveImageOpen(reference=request.reference, cached=True, pull_secrets=request.pull_secrets)
-        with suppress(*(() if pull_policy(container) is ImagePullPolicy.NEVER else (CloudlessError,))):
-            if not await self._ask(pb.OpenChannel(resolve_image=lookup)) or not request.digest:
-                return
-        if "@" not in request.reference and not request.digest:
-            lookup.cached = False
-            request.digest = await self._ask(pb.OpenChannel(resolve_image=lookup))
-        if request.digest or not request.pull_secrets.names:
-            await self._ask(pb.OpenChannel(pull_image=request))
 
     async def _ask(self, order: pb.OpenChannel) -> str:
         """Sends a request to the node, reports its progress, and returns the digest in its answer, or ""."""

@@ -79,8 +79,8 @@ def execute(
 ) -> int:
     """Runs a program in a replica, relays its streams, and returns its exit status.
 
-    `extras` is an ExecOptions without a command. It is not sent if it is empty, so that older coordinators and agents
-    can run the program.
+    `extras` is an ExecOptions without a command. It is not sent if it is empty, so that an outdated agent can run
+    the program.
     """
     is_plain = not extras.ByteSize()
     extras.command.extend(program)
@@ -109,9 +109,6 @@ def execute(
         try:
             return _output(messages)
         except InvalidArgument as error:
-            if error.reason == "FieldRequired" and not is_plain:
-                what = "the coordinator is too old for these options"
-                raise FailedPrecondition(what, reason="FeatureMissing", remedy="upgrade it") from None
             code = EXIT_CODES.get(error.reason)
             if code is None:
                 raise

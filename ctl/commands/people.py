@@ -17,7 +17,7 @@ from cloudless.ctl.commands.login import passwords
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.user.bindings import Roles, role_bindings
-from cloudless.ctl.resources.user.resource import is_older_coordinator, roles
+from cloudless.ctl.resources.user.resource import roles
 from cloudless.errors import CloudlessError, Conflict, NotFound
 
 Name = Annotated[str, typer.Argument(metavar="NAME")]
@@ -164,16 +164,7 @@ def remove_all(app: App, names: tuple[str, ...], *, word: str, dry_run: bool = F
 
 
 def _remove(app: App, name: str, *, dry_run: bool) -> pb.RemovePersonResponse:
-    """Removes one user, with RevokeUser as the fallback for an older coordinator."""
-    try:
-        return rpc.RemovePerson(app.client, pb.RemovePersonRequest(name=name, dry_run=dry_run))
-    except CloudlessError as error:
-        if dry_run or "/" in name or not is_older_coordinator(error):
-            raise
-    from cloudless.api.v1 import control_pb2
-
-    rpc.RevokeUser(app.client, control_pb2.RevokeUserRequest(name=name))
-    return pb.RemovePersonResponse(actor=f"user/{name}")
+    return rpc.RemovePerson(app.client, pb.RemovePersonRequest(name=name, dry_run=dry_run))
 
 
 @command("readmit")

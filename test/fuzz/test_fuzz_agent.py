@@ -20,9 +20,11 @@ from cloudless.agent.session.stream import Link, LinkServices
 from cloudless.agent.state.journal import ASSIGNMENTS, FACTS, Journal, decode_facts, frame
 from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.api.v1 import session_pb2 as pb
-from cloudless.core.model import DeviceInfo, NodeUsage
+from cloudless.api.v1.convert import from_proto
+from cloudless.core.model import Assignment, DeviceInfo, NodeUsage
 from cloudless.errors import CloudlessError, Corrupt
 from cloudless.testing.fakes.runtime import FakeDevice, FakeRuntime
+from cloudless.testing.sim import authority
 from cloudless.testing.simloop import SimClock, run
 
 json_values = st.recursive(
@@ -83,9 +85,17 @@ assignments = st.builds(
     st.integers(-10, 10_000),
     st.integers(-2, 2),
 )
+
+
+def _signed(revision: int, found: list[pb.Assignment]) -> pb.ConnectResponse:
+    listed = pb.AssignmentList(assignments=found).assignments
+    wanted = [from_proto(each, Assignment) for each in listed]
+    return pb.ConnectResponse(signed_assignments=authority.signed_set("n1", revision, wanted))
+
+
 messages = st.one_of(
     st.builds(
-        lambda revision, found: pb.ConnectResponse(assignments={"revision": revision, "assignments": found}),
+        _signed,
         st.integers(-1, 2**63 - 1),
         st.lists(assignments, max_size=3),
     ),
@@ -148,6 +158,7 @@ def test_no_coordinator_message_breaks_the_supervisor(script: list[pb.ConnectRes
         channels = ChannelDispatcher(dial, server.operate)
         services = LinkServices(
             node=supervisor,
+            grants=authority.grants("n1"),
             clock=clock,
             boot_id="",
             instance_id="",

@@ -121,7 +121,7 @@ async def test_another_namespace_is_warned_and_learns_nothing(user):
 
 async def test_what_an_earlier_release_remembered_in_the_app_outlives_it_too(user, monkeypatch):
     with monkeypatch.context() as earlier:
-        earlier.setattr(audiences, "SCHEMA", 99)
+        earlier.setattr(audiences, "to_remember", lambda *_, **__: ())
         earlier.setattr(former_routes, "REVISIONS_SCHEMA", 19)
         await restricted(user, project(web=web("a.example")))
         await user.fabric.ctl("compose", "-f", str(user.file), "down")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import functools
 import hashlib
 import json
 import sqlite3
@@ -16,11 +15,8 @@ import pytest
 
 from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import audit_pb2, audit_pb2_grpc, control_pb2, control_pb2_grpc, secret_pb2, secret_pb2_grpc
-from cloudless.coordinator import assembly
 from cloudless.coordinator.access.audit import aggregation, recorder
 from cloudless.coordinator.access.core.audit import RecordAudit
-from cloudless.coordinator.fsm.snapshot import state_hash
-from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.access.audit import AuditRecord
 from cloudless.core.model import Role
 from cloudless.core.secret import OPAQUE
@@ -28,7 +24,6 @@ from cloudless.errors import CloudlessError, DiskFull
 from cloudless.identity.channel import REQUEST_ID_METADATA
 from cloudless.identity.credentials import Credentials
 from cloudless.testing.coordinator import (
-    Cluster,
     RunningCoordinator,
     failure_of,
     running_coordinator,
@@ -396,25 +391,3 @@ async def test_every_coordinator_has_the_same_chain_after_retries_and_a_leader_c
             assert (problems, report["coordinator"]) == (set(), member.config.id)
             assert len(await records(member, action="ScaleWorkload", outcome="ok")) == 1
             anchors += ["--anchor", report["anchor"]]
-
-
-async def test_records_wait_until_the_last_coordinator_is_upgraded(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    cluster = Cluster(tmp_path)
-    try:
-        with monkeypatch.context() as patch:
-            patch.setattr(assembly, "FabricMachine", functools.partial(FabricMachine, schema=14))
-            old = await cluster.start("c1")
-        new = await cluster.add("c2")
-        await cluster.voters("c1", "c2", timeout_s=60)
-        await new.put_workload("web")
-        await failure_of(scale(new, new.bearer(), "web"))
-        assert await records(new) == []
-        await eventually(lambda: state_hash(old.state), lambda seen: seen == state_hash(new.state), what="equal states")
-        await cluster.stop("c1")
-        await cluster.start("c1")
-        await eventually(lambda: new.state.audit_sequence, lambda seen: seen >= 2, what="the waiting records")
-        assert [r.outcome for r in await records(new, resource="workload/web")] == ["ok", "denied"]
-    finally:
-        await cluster.close()

@@ -13,10 +13,8 @@ from cloudless.builtin_worker.exchange import OutboundClient
 from cloudless.builtin_worker.task import Task
 from cloudless.builtin_worker.worker import outcome
 from cloudless.client import AsyncClient
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.workflows.builtin.tasks import secrets_of
 from cloudless.core.model import Role
-from cloudless.errors import FailedPrecondition
 from cloudless.resources.workflow.bpmn.process import compile_process
 from cloudless.testing.coordinator import running_coordinator
 from cloudless.testing.ctl import in_thread
@@ -225,13 +223,9 @@ async def test_an_unprotected_webhook_correlates_only_for_operators(c, client, s
         assert (await post(admin))[0] == 404
 
 
-async def test_a_signal_needs_upgraded_coordinators_and_is_broadcast_through_camundas_api(c, client, monkeypatch):
+async def test_a_signal_is_broadcast_through_camundas_api(c, client):
     event = element("intermediateCatchEvent", "x", element("signalEventDefinition", signalRef="s"))
     roots = [element("signal", "s", name="go")]
-    with monkeypatch.context() as patch:
-        patch.setattr(versions, "schema_of_all", lambda *_, **__: 16)
-        with pytest.raises(FailedPrecondition, match="signals"):
-            await deploy(client, event, roots=roots)
     await deploy(client, event, roots=roots)
     runs = [await client.runs.start("main") for _ in range(2)]
     async with c.http() as admin:

@@ -81,6 +81,10 @@ async def test_one_command_gets_a_certificate_from_pebble(user, tmp_path):
             await eventually(lambda: status().state, lambda state: state == "Ready", what="the certificate")
             assert pebble.orders == 1
 
+            said = (await run(user, "domain", "https", "--contact", "ada@example.org")).out
+            assert said.strip().endswith("its account has the address ada@example.org")
+            assert "notices" not in said + (await run(user, "domain", "https", "--help")).out
+
             before, root = agreement_of(c.state), ("--ca-file", str(pebble.settings["acme__ca_file"]))
             (tmp_path / "other.pem").write_bytes(self_signed("ca.example.org")["tls.crt"])
             for mistake in ((*choice[:2], f"{choice[2]}r", *root), ("--ca-file", str(tmp_path / "other.pem"))):

@@ -111,15 +111,10 @@ async def test_an_import_names_the_revisions_whose_image_it_replaces(fabric, mon
     assert [each in said for each in parts] == [(used, digest) == ("web:1", OLD)] * 3, said
 
 
-@pytest.mark.parametrize("is_pulled", [False, True])
-async def test_an_older_agent_does_not_prune_a_held_image_unless_it_is_forced(fabric, monkeypatch, is_pulled):
-    await up(fabric, "web:1")
-    await up(fabric, "web:2")
-    await fabric.ctl("compose", "-p", "shop", "down")
-    node = Node({"web:1": OLD, "unused:1": NEW}, pulled=["web:1"] * is_pulled)
-    await with_node(fabric, monkeypatch, node, spec_schema=17)
-    if not is_pulled:
-        said = await fabric.ctl("image", "prune", code=1)
-        assert ("web:1" in said, "unused:1" in said, len(node.stored)) == (True, False, 2), said
-    await fabric.ctl("image", "prune", *["--force"] * (not is_pulled))
+async def test_an_outdated_agent_prunes_nothing_unless_it_is_forced(fabric, monkeypatch):
+    node = Node({"web:1": OLD, "unused:1": NEW})
+    await with_node(fabric, monkeypatch, node, agent_version="0.2.0")
+    assert "outdated" in await fabric.ctl("image", "prune", code=1)
+    assert len(node.stored) == 2
+    await fabric.ctl("image", "prune", "--force")
     assert node.stored == {}

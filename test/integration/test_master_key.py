@@ -27,7 +27,6 @@ from cloudless.coordinator.access.secrets import key_controller, resealing
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.access.secrets.master_keys import keys_of, silent_coordinators, stale_versions
 from cloudless.coordinator.access.secrets.token_signing import AccessTokenSigner
-from cloudless.coordinator.core import versions
 from cloudless.core.secret import AccessToken, SecretRecord, kept_versions
 from cloudless.ctl.commands.doctor.findings import findings_of
 from cloudless.errors import Compacted
@@ -259,14 +258,6 @@ async def test_a_restore_needs_the_key_and_the_key_can_be_changed(tmp_path: Path
             lambda: new.state.epoch(SecretRecord), lambda seen: seen > 3, what="rotations", timeout_s=PATIENCE_S
         )
         assert readable(new) == VALUES
-
-
-async def test_during_an_upgrade_a_rotation_is_one_old_entry(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    async with running_coordinator(tmp_path) as member:
-        monkeypatch.setattr(versions, "schema_of_all", lambda state, known=0: 14)
-        await call(member, "PutSecret", metadata={"name": "db"}, type="Opaque", data={"k": b"1"})
-        assert (await call(member, "RotateMasterKey")).master_key == 1
-        assert (readable(member), keys_of(member.state).revision) == ({("db", 1): b"1"}, 0)
 
 
 async def test_a_migration_leaves_nothing_in_the_history_of_etcd(tmp_path: Path) -> None:

@@ -5,8 +5,7 @@ import json
 import pytest
 
 from cloudless.core.model import Role
-from cloudless.manifest.foreign.compose.proxy_labels import proxy_config, traefik_values
-from cloudless.resources.ingress.model import Ingress
+from cloudless.manifest.foreign.compose.proxy_labels import proxy_config
 from cloudless.resources.proxyconfig.model import ProxyConfig
 from cloudless.testing.ctl import in_thread
 from cloudless.testing.deploying_user import user as user
@@ -176,38 +175,6 @@ async def test_a_proxy_has_no_say_in_another_namespace_and_viewers_get_no_labels
         assert "(hidden)" in seen.out
         assert "hush" not in seen.out
         assert HASH not in seen.out
-
-
-async def test_doctor_names_the_routes_that_an_earlier_release_opened(user, monkeypatch):
-    edge = project("edge", proxy=PROXY, hello=routed("hello", "traefik.enable=true"))
-    shop = project(
-        "shop",
-        web=routed("web", "traefik.enable=true"),
-        admin=routed("admin"),
-        mail=routed("mail", "traefik.enable=no"),
-        vpn=routed("vpn", "traefik.enable=true", ".entrypoints=websecure-wg"),
-    )
-    with monkeypatch.context() as earlier:  # it recorded nothing of a proxy, and took any other value for true
-        earlier.setattr(proxy_config, "declare", lambda *_: None)
-        earlier.setattr(proxy_config, "needs_of", lambda *_: None)
-        earlier.setattr(traefik_values, "counts", lambda *_: True)
-        await up(user, edge)
-        await up(user, shop)
-        await up(user, project("blog", web=routed("blog")), "-n", "other")
-    assert all(each.spec.proxy is None for each in user.c.state.table(Ingress).values())
-    assert set((await audiences(user)).values()) == {"anyone"}
-
-    async def named():
-        found = json.loads((await run(user, "doctor", "-o", "json")).out)
-        texts = " ".join(each["text"] for each in found if each["check"] == "exposure")
-        return {host for host in ("web", "admin", "mail", "vpn", "blog") if f" {host}.test " in texts}
-
-    assert await named() == {"web", "admin", "mail", "vpn"}
-    assert "compose up -d` once" in (await compose(user, edge, "stop", "proxy")).err
-    assert "does not apply to" in (await up(user, edge)).err
-    await up(user, shop)
-    assert await named() == set()
-    assert await audiences(user) == PROTECTED | {"hello.test": OFFICE, "vpn.test": "nobody"}
 
 
 SECOND = project("pub", proxy=traefik(WEB))

@@ -200,24 +200,3 @@ async def _end_of(cluster: Cluster, name: str) -> CloudlessError:
             await cluster.kill(name)
         return error
     raise AssertionError(f"{name} goes on")
-
-
-async def test_the_default_offline_grace_waits_for_the_last_coordinator_of_schema_12(upgrading: Upgrading) -> None:
-    cluster = upgrading.cluster
-    upgrading.version(12)
-    await cluster.start("c1")
-    upgrading.version(13)
-    await cluster.add("c2")
-    await cluster.voters("c1", "c2")
-    new = cluster.members["c2"]
-    await asyncio.wait_for(new.coordinator.wait_ready(), 60)
-    assert (await new.put_workload("during", replicas=0)).spec.disruption.offline_grace_ms == 30_000
-    await upgrading.restart("c1", 13)
-    await eventually(
-        lambda: {r.schema for r in new.state.coordinators.values()},
-        lambda seen: seen == {13},
-        what="the upgrade to end",
-    )
-    assert (await new.put_workload("after", replicas=0)).spec.disruption.offline_grace_ms == -1
-    assert new.state.workloads["default", "during"].spec.disruption.offline_grace_ms == 30_000
-    await upgrading.agree()

@@ -19,6 +19,7 @@ from cloudless.core.policy import Admission, Policy
 from cloudless.core.spec import Container, EnvVar, Metadata, ResourceAmounts, Resources, WorkloadSpec
 from cloudless.errors import FailedPrecondition, PermissionDenied, Unavailable
 from cloudless.identity.channel import error_from_rpc
+from cloudless.testing.control.assignments import opened
 from cloudless.testing.coordinator import running_coordinator
 from cloudless.testing.waiting import eventually
 
@@ -58,7 +59,8 @@ class Node:
 
     async def _read(self):
         with contextlib.suppress(grpc.RpcError, asyncio.CancelledError):
-            async for message in self.call:
+            async for received in self.call:
+                message = opened(received)
                 self.messages.append(message.WhichOneof("message"))
                 self.told.set()
                 if message.HasField("assignments"):
@@ -196,7 +198,7 @@ async def test_refused_replaced_and_removed_sessions_get_a_reason(coordinator):
         assert (await second.read()).HasField("welcome")
         assert await asyncio.wait_for(first.code(), 60) is grpc.StatusCode.FAILED_PRECONDITION
         assert dict(await first.trailing_metadata())["cloudless-reason"] == "SessionReplaced"
-        assert (await second.read()).HasField("assignments")
+        assert (await second.read()).HasField("signed_assignments")
         await coordinator.store.propose(RemoveNode("n1"), actor="user/admin")
         assert await asyncio.wait_for(second.code(), 60) is grpc.StatusCode.PERMISSION_DENIED
         assert dict(await second.trailing_metadata())["cloudless-reason"] == "NodeRemoved"

@@ -22,6 +22,7 @@ from cloudless.coordinator.workloads.core.assignments import assignments_for
 from cloudless.core.model import Node, Replica, ReplicaPhase, ReplicaStatus
 from cloudless.core.secret import REGISTRY, SecretRecord
 from cloudless.core.spec import Metadata, SecretReference
+from cloudless.testing.earlier_rotation import rotate_master_key
 from cloudless.testing.fakes.fabric_model import service
 
 ENVELOPE = Envelope(lambda purpose: hashlib.sha256(purpose.encode()).digest())
@@ -58,7 +59,7 @@ def test_no_entry_snapshot_or_journal_contains_a_secret_value(writes: list) -> N
     values: set[bytes] = set()
     for write in writes:
         if write == "rotate":
-            propose(proposals.rotate_master_key(state, ENVELOPE))
+            propose(rotate_master_key(state, ENVELOPE))
             continue
         name, data = write
         if data is None:

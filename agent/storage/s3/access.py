@@ -144,7 +144,6 @@ class AccessCache:
             try:
                 await self.bucket(key_id=key_id, name=name, fresh=True)
             except CloudlessError as error:
-                # An older coordinator answers InvalidAccessKeyId.
                 if error.reason not in ("NoSuchBucket", "AccessDenied", "InvalidAccessKeyId"):
                     raise
                 self._seen_public.drop(entry)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-SCHEMA: Final = 18  # the schema that coordinators and agents need for them
 STOPPED_BY_USER: Final = "StoppedByUser"  # the reason of such a container
 
 

@@ -22,7 +22,6 @@ _IMAGE: Final = re.compile(
 _IMAGE_LENGTH_MAX: Final = 512
 PULL_SECRETS_MAX: Final = 16
 _DIGEST: Final = re.compile(r"sha256:[0-9a-f]{64}")
-DIGESTS_SCHEMA: Final = 17  # the schema that coordinators and agents need to pin tags
 # Names the images that `apply` builds. There is no such registry (RFC 6761): nodes get these images from each other.
 BUILT_REGISTRY: Final = "built.cloudless.invalid"
 

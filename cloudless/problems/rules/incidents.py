@@ -35,7 +35,7 @@ def _undelivered(facts: Facts) -> Iterator[Problem]:
     """Yields a problem for each workflow with open tasks whose notification was not delivered."""
     by_workflow: dict[tuple[str, str], list[task_pb2.HumanTask]] = defaultdict(list)
     for task in facts.tasks:
-        if task.undelivered:  # an older coordinator ignores the filter
+        if task.undelivered:
             by_workflow[task.namespace, task.workflow].append(task)
     for (namespace, workflow), tasks in by_workflow.items():
         first = min(tasks, key=lambda task: task.run_id)

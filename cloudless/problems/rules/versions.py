@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
+from cloudless.core.oldest_release import OLDEST_RELEASE, is_outdated
 from cloudless.problems.model import Facts, Problem, Severity
 
 if TYPE_CHECKING:
@@ -28,6 +29,11 @@ def problems(facts: Facts) -> Iterator[Problem]:
         step = "finish the upgrade: features of the newer version are rejected until then"
         yield Problem(Severity.WARNING, "versions", "", "VersionSkew", f"version skew: {_by_version(members)}", step)
     agents = {view.node.id: view.node.device.agent_version for view in facts.nodes or ()}
+    for name, own in agents.items():
+        if is_outdated(own):
+            cause = f"runs version {own}, which is before {OLDEST_RELEASE}: it keeps its replicas, and gets no new work"
+            step = "run `cloudlessctl upgrade`; if the node has no updater, `cloudlessctl upgrade --status` says so"
+            yield Problem(Severity.WARNING, "node", name, "AgentOutdated", cause, step)
     skewed = {
         name: own for name, own in agents.items() if versions and all(_differs(own, version) for version in versions)
     }

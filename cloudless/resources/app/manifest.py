@@ -26,6 +26,3 @@ class AppManifest(Document):
         git.AppGitSource: git.SPEC_DOCS,
         AppUpdatePolicy: POLICY_DOCS,
     }
-
-    def schema(self) -> int:
-        return 17

@@ -8,7 +8,6 @@ from typing import Final
 from cloudless.core.quick import quick_frozen
 from cloudless.core.service import ServiceEndpoint, ServicePort
 
-SCHEMA: Final = 18
 FAILING: Final = "BackendFailing"  # one reason for all causes, so that a change of the cause is no second alert
 PENDING: Final = "BackendPending"  # the reason of a warning that only a wait heeds: there is no verdict yet
 GRACE_S: Final = 20  # a backend that fails for less time is starting or restarting

@@ -124,9 +124,6 @@ class IngressManifest(Document):
         },
     }
 
-    def schema(self) -> int:
-        return 16
-
     def rank(self) -> int:
         """Returns 0 for protected routes, else 1. They go first, or an open route for / would serve their paths."""
         if self.spec.forward_auth or self.spec.login or self.spec.private:

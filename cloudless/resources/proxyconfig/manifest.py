@@ -70,6 +70,3 @@ class ProxyConfigManifest(Document):
             "defined_by": "The service whose labels define it. The proxy must accept that service.",
         },
     }
-
-    def schema(self) -> int:
-        return 18

@@ -32,7 +32,7 @@ SNAPSHOT_STORAGE: Final = "snapshot-storage"
 # The resource that counts the records of each kind, by `Kind.singular`.
 COUNTED: Final[Mapping[str, str]] = {k.singular: k.plural for k in KINDS if k.namespaced and k.name != "Quota"}
 OF_REPLICAS: Final = (CPU, MEMORY, CPU_LIMITS, MEMORY_LIMITS, EPHEMERAL_STORAGE, REPLICAS)
-OF_SCHEMA_17: Final = (RUNS, BUCKET_STORAGE, SNAPSHOT_STORAGE)  # an older coordinator would not enforce them
+OF_SCHEMA_17: Final = (RUNS, BUCKET_STORAGE, SNAPSHOT_STORAGE)  # they raise a snapshot's schema
 RESOURCES: Final = (*OF_REPLICAS, STORAGE, WORKLOADS, NODE_PORTS, *OF_SCHEMA_17, *COUNTED.values())
 
 IN_MILLIS: Final = (CPU, CPU_LIMITS)

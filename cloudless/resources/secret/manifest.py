@@ -71,9 +71,6 @@ class SecretManifest(Document):
         settings = {"audiences": list(self.audiences), "immutable": self.immutable, EXPIRY: expiry}
         return {"type": self.type} | {key: value for key, value in settings.items() if value}
 
-    def schema(self) -> int:
-        return 15 if self.audiences or self.immutable or self.expires_at_ms else 0
-
 
 def parse_time(text: str) -> int | None:
     """Returns the Unix milliseconds of an RFC 3339 time; None if it is invalid, out of range or has no offset."""

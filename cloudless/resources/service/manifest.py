@@ -24,8 +24,5 @@ class ServiceManifest(Document):
     }
     spec_docs = SERVICE_DOCS
 
-    def schema(self) -> int:
-        return 14 if self.spec.needs_schema_14 else 0
-
     def with_defaults(self) -> Self:
         return replace(self, spec=service_rules.with_defaults(self.spec))

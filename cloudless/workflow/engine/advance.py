@@ -59,11 +59,9 @@ def advance(
     *,
     room_bytes: int = limits.LIVE_BYTES_MAX,
     crowded: bool = False,
-    upgraded: bool = True,
 ) -> Advanced:
     """Returns the run after an event, with its changed parts and new history. `run` is None for `Start`. `room_bytes`
-    is how much the live runs of its namespace may still grow. `crowded`: little of that capacity is left. `upgraded`:
-    every coordinator has log schema 17.
+    is how much the live runs of its namespace may still grow. `crowded`: little of that capacity is left.
 
     It is pure, and its work is bounded: a run that could go on is left `paused`, and the next `Tick` continues it.
     Raises a CloudlessError if the event is refused.
@@ -75,7 +73,6 @@ def advance(
     if now_ms < run.header.changed_ms <= now_ms + limits.SKEW_MS_MAX:
         now_ms = run.header.changed_ms
     draft = RunDraft(graph, run, now_ms, event.actor, room_bytes)
-    draft.upgraded = upgraded
     _HANDLERS[type(event)](draft, event)
     # Only `Tick` continues a paused run, so that a stream of other events neither shortens nor prolongs a pause.
     if run.header.paused and not isinstance(event, events.Tick) and draft.tokens:

@@ -11,7 +11,6 @@ from collections.abc import Sequence
 from typing import Final
 
 from cloudless.coordinator.access.api_tokens.state import (
-    GROUPS_SCHEMA,
     SESSION,
     ApiToken,
     CreateApiToken,
@@ -20,7 +19,6 @@ from cloudless.coordinator.access.api_tokens.state import (
     is_usable,
     owner_bindings,
 )
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.bearer import Verifier
@@ -49,9 +47,6 @@ async def issue(
     The text cannot be reproduced, so a repeated request creates another token. Raises PermissionDenied (RoleNotHeld),
     ResourceExhausted (TooManyApiTokens)."""
     token_id, secret = secrets.token_hex(6), secrets.token_hex(32)
-    # drop the groups: logins must keep working during an upgrade
-    if versions.schema_of_all(backend.state) < GROUPS_SCHEMA:
-        groups = ()
     token = ApiToken(
         token_id,
         owner,

@@ -18,7 +18,6 @@ from cloudless.errors import AlreadyExists, NotFound, PermissionDenied, Resource
 
 TOKENS_MAX: Final = 10_000
 TOKENS_PER_OWNER_MAX: Final = 100
-GROUPS_SCHEMA: Final = 16
 _USER: Final = "user/"
 # The purposes of tokens of the fabric's own users. A session has whatever roles its user has.
 SESSION, SITE, INVITATION = "session", "site", "invitation"
@@ -165,9 +164,7 @@ def _too_many(who_has: str) -> ResourceExhausted:
 
 
 COMMANDS: Final = (
-    CommandType(
-        CreateApiToken, create_api_token, since=15, needs=lambda command: GROUPS_SCHEMA if command.token.groups else 15
-    ),
+    CommandType(CreateApiToken, create_api_token, since=15),
     CommandType(RevokeApiToken, revoke_api_token, since=15),
     CommandType(EndConsoleSessions, end_console_sessions, since=17),
 )

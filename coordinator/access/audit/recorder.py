@@ -10,8 +10,7 @@ from prometheus_client import Counter
 
 from cloudless.aio.clock import Clock
 from cloudless.coordinator.access.audit.aggregation import FailureLimiter, RepeatCounter
-from cloudless.coordinator.access.core.audit import BATCH_MAX, LOG_SCHEMA, RecordAudit
-from cloudless.coordinator.core import versions
+from cloudless.coordinator.access.core.audit import BATCH_MAX, RecordAudit
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
 from cloudless.core.access.audit import FAILED, AuditRecord
@@ -132,8 +131,7 @@ class Recorder:
         async with self._writing:
             remaining = len(self._queue)
             while remaining > 0:
-                # Not `schema_of_all`: a coordinator that is still joining knows nothing about the others' versions.
-                if versions.level(self._store.snapshot.state) < LOG_SCHEMA:
+                if not self._store.snapshot.state.coordinators:  # it is still joining, and has none of the log yet
                     return False
                 if self._batch is None:
                     self._batch = f"audit/{secrets.token_hex(12)}", RecordAudit(tuple(self._queue[:BATCH_MAX]))

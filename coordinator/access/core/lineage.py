@@ -7,7 +7,6 @@ from cloudless.coordinator.core.state import State
 from cloudless.core.model import CredentialUse
 from cloudless.errors import Unauthenticated
 
-SCHEMA: Final = 18
 LINKS_MAX: Final = 16
 
 

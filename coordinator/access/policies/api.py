@@ -70,7 +70,7 @@ class Policies(BaseHandlers):
         return pb.GetPolicyResponse(policy=_to_proto(policy))
 
     async def ListPolicies(self, request: pb.ListPoliciesRequest, context: object) -> pb.ListPoliciesResponse:
-        snapshot, query = self._backend.store.snapshot, listing.inline_query(current(), request, Role.VIEWER)
+        snapshot, query = self._backend.store.snapshot, listing.query(current(), request, role=Role.VIEWER)
         page = listing.page(_POLICIES, snapshot, query, request, _to_proto)
         return pb.ListPoliciesResponse(
             policies=page.items, next_page_token=page.next_page_token, revision=page.revision

@@ -102,12 +102,6 @@ def _store(t: Transition, policy: Policy) -> None:
     t.set_epoch(TABLE, t.index)
 
 
-def _required_schema(command: PutPolicy) -> int:
-    if any(rule.host_access is not None for rule in command.spec.rules):
-        return 14
-    return 9 if any(rule.egress is not None for rule in command.spec.rules) else 1
-
-
 def _name(namespace: str, name: str) -> str:
     """Formats `policy NAMESPACE/NAME` for messages."""
     return f"policy {namespace}/{name}" if namespace else f"policy {name}"
@@ -121,6 +115,6 @@ def _emit(
 
 
 COMMANDS: Final = (
-    CommandType(PutPolicy, put_policy, since=4, needs=_required_schema),
+    CommandType(PutPolicy, put_policy, since=4),
     CommandType(DeletePolicy, delete_policy, since=4),
 )

@@ -33,6 +33,6 @@ TABLE: Final = Table(
 )
 _KIND: Final = PlainKind(TABLE, "quota", "quotas")
 COMMANDS: Final = (
-    CommandType(PutQuota, _KIND.put, since=15, needs=lambda put: 17 if _needs_schema_17(put.spec) else 15),
+    CommandType(PutQuota, _KIND.put, since=15),
     CommandType(DeleteQuota, _KIND.delete, since=15),
 )

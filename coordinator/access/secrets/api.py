@@ -129,7 +129,7 @@ class Secrets:
         return pb.GetSecretResponse(secret=_to_proto(record.secret))
 
     async def ListSecrets(self, request: pb.ListSecretsRequest, context: object) -> pb.ListSecretsResponse:
-        snapshot, query = self._backend.store.snapshot, listing.inline_query(current(), request, Role.OPERATOR)
+        snapshot, query = self._backend.store.snapshot, listing.query(current(), request, role=Role.OPERATOR)
         page = listing.page(_SECRETS, snapshot, query, request, lambda record: _to_proto(record.secret))
         return pb.ListSecretsResponse(secrets=page.items, next_page_token=page.next_page_token, revision=page.revision)
 

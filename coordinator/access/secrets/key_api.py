@@ -7,7 +7,7 @@ from typing import Final
 import structlog
 
 from cloudless.api.v1 import secret_pb2 as pb
-from cloudless.coordinator.access.secrets import proposals, resealing, sealed_keys
+from cloudless.coordinator.access.secrets import resealing, sealed_keys
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.access.secrets.master_keys import (
     BeginRotation,
@@ -18,7 +18,6 @@ from cloudless.coordinator.access.secrets.master_keys import (
 )
 from cloudless.coordinator.access.secrets.table import master_key_of
 from cloudless.coordinator.cluster.keyring import key_id
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import CLUSTER_ADMIN
 from cloudless.coordinator.rpc.backend import Backend, BaseHandlers
@@ -63,19 +62,15 @@ class MasterKey(BaseHandlers):
     async def RotateMasterKey(self, request: pb.RotateMasterKeyRequest, context: object) -> pb.RotateMasterKeyResponse:
         """Begins a rotation of the master key and waits for it to finish, or raises DeadlineExceeded."""
         backend = self._backend
-        if versions.schema_of_all(backend.state) < 15:
-            # During an upgrade, older coordinators support only the single-entry command. No secret has a history then.
-            await backend.write_prepared(lambda state: proposals.rotate_master_key(state, Envelope.of(backend.keyring)))
-        else:
-            if not backend.remembers():
-                await _check_readable(backend)
-            await backend.write(BeginRotation())
-            if not await _until(backend, lambda state: not keys_of(state).rotating, ROTATION_WAIT_MS):
-                raise DeadlineExceeded(
-                    "the rotation has begun and continues, but has not finished",
-                    reason="RotationUnfinished",
-                    remedy="`cloudlessctl secret master-key` shows its progress",
-                )
+        if not backend.remembers():
+            await _check_readable(backend)
+        await backend.write(BeginRotation())
+        if not await _until(backend, lambda state: not keys_of(state).rotating, ROTATION_WAIT_MS):
+            raise DeadlineExceeded(
+                "the rotation has begun and continues, but has not finished",
+                reason="RotationUnfinished",
+                remedy="`cloudlessctl secret master-key` shows its progress",
+            )
         state = backend.state
         secrets = len(state.table(SecretRecord))
         return pb.RotateMasterKeyResponse(master_key=master_key_of(state), secrets=secrets)

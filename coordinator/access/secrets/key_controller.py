@@ -13,7 +13,6 @@ from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.access.secrets.master_keys import BeginRotation, FinishRotation, ReportMasterKey, keys_of
 from cloudless.coordinator.access.secrets.table import master_key_of
 from cloudless.coordinator.backup.schedule import ScheduledBackups
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.rpc.backend import Backend
@@ -119,7 +118,7 @@ class KeyController(LeaderLoop):
         backend = self._backend
         state, interval_ms = backend.state, backend.config.master_key.rotation_interval_ms
         sealed = len(state.table(SecretRecord)) + len(state.table(SealedKey))
-        if not interval_ms or not sealed or versions.schema_of_all(state) < 15:
+        if not interval_ms or not sealed:
             return False
         return backend.store.now_ms() >= keys_of(state).rotated_at_ms + interval_ms
 

@@ -219,6 +219,6 @@ COMMANDS: Final = (
     CommandType(OfferExternalKey, offer_external_key, since=15),
     CommandType(ReportMasterKey, report_master_key, since=15),
     CommandType(BeginRotation, begin_rotation, since=15),
-    CommandType(ResealSecrets, reseal_secrets, since=15, needs=lambda command: 16 if command.keys else 15),
+    CommandType(ResealSecrets, reseal_secrets, since=15),
     CommandType(FinishRotation, finish_rotation, since=15),
 )

@@ -8,11 +8,9 @@ import structlog
 
 from cloudless.coordinator.access.secrets.access_tokens import refuse_expired
 from cloudless.coordinator.access.secrets.encryption import Envelope
-from cloudless.coordinator.access.secrets.history import ALLOWANCE_BYTES, HISTORY_MAX
-from cloudless.coordinator.access.secrets.rotation import RewrappedKey, RotateMasterKey
+from cloudless.coordinator.access.secrets.history import HISTORY_MAX
 from cloudless.coordinator.access.secrets.state import PutSecret
 from cloudless.coordinator.access.secrets.table import master_key_of
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
 from cloudless.core.replacing import replace
 from cloudless.core.secret import Secret, SecretEntry, SecretRecord, is_expired, kept_versions
@@ -37,7 +35,6 @@ def put_secret(
     Comparing the decrypted values avoids storing a hash of them."""
     before = state.table(SecretRecord).get((metadata.namespace, metadata.name))
     wanted = Secret(metadata, type, audiences=_sorted(audiences), immutable=immutable, expires_at_ms=expires_at_ms)
-    keeps_history = versions.schema_of_all(state) >= 15
     if before is not None and before.secret.type == type and _holds(envelope, before, data):
         same = replace(
             before.secret,
@@ -46,11 +43,8 @@ def put_secret(
             immutable=immutable,
             expires_at_ms=expires_at_ms,
         )
-        return PutSecret(same, based_on=same.revision) if keeps_history else PutSecret(same, before.sealed)
-    command = _next_version(state, envelope, before, wanted, data)
-    if keeps_history or len(command.sealed.data) > ALLOWANCE_BYTES:
-        return command
-    return replace(command, history_max=0)  # compatible with older coordinators during an upgrade
+        return PutSecret(same, based_on=same.revision)
+    return _next_version(state, envelope, before, wanted, data)
 
 
 def create_secret(state: State, envelope: Envelope, wanted: Secret, data: Mapping[str, bytes]) -> PutSecret:
@@ -119,7 +113,7 @@ def _next_version(
     state: State, envelope: Envelope, before: SecretRecord | None, wanted: Secret, data: Mapping[str, bytes]
 ) -> PutSecret:
     """Builds the command that stores `data`, encrypted, as the version after `before`."""
-    same = _same_since(envelope, before, data) if before and versions.schema_of_all(state) >= 18 else {}
+    same = _same_since(envelope, before, data) if before else {}
     entries = tuple(SecretEntry(key, len(data[key]), same.get(key, 0)) for key in sorted(data))
     secret = replace(wanted, version=1 if before is None else before.secret.version + 1, entries=entries)
     return PutSecret(secret, envelope.seal(secret, data, master_key=master_key_of(state)), HISTORY_MAX)
@@ -138,17 +132,6 @@ def _same_since(envelope: Envelope, before: SecretRecord, data: Mapping[str, byt
 
 def _sorted(audiences: Iterable[str]) -> tuple[str, ...]:
     return tuple(sorted(set(audiences)))
-
-
-def rotate_master_key(state: State, envelope: Envelope) -> RotateMasterKey:
-    """Builds the command that rewraps every data key with the next master key. Raises Corrupt (SecretUnreadable): an
-    unreadable secret must first be deleted or rewritten."""
-    number = master_key_of(state) + 1
-    keys = []
-    for (namespace, name), record in sorted(state.table(SecretRecord).items()):
-        data_key = envelope.rewrapped(record, master_key=number)
-        keys.append(RewrappedKey(namespace, name, record.secret.revision, data_key))
-    return RotateMasterKey(number, tuple(keys))
 
 
 def _holds(envelope: Envelope, record: SecretRecord, data: Mapping[str, bytes]) -> bool:

@@ -7,7 +7,7 @@ the entry is applied, it is rejected with a conflict (`DecidedBefore`) and the p
 from typing import Final
 
 from cloudless.coordinator.access.secrets import access_tokens, consumers, history, master_keys, rotation, sealed_keys
-from cloudless.coordinator.access.secrets.table import TABLE, has_fields_of_15, master_key_of, sealed_before
+from cloudless.coordinator.access.secrets.table import TABLE, master_key_of, sealed_before
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -129,17 +129,8 @@ def _emit(
     t.emit(f"security.secret_{change}", resource, description, namespace=metadata.namespace, severity=severity)
 
 
-def _schema_of(command: PutSecret) -> int:
-    """Returns the log schema that the command needs."""
-    if command.history_max or command.based_on is not None or has_fields_of_15(command.secret):
-        return 15
-    # Older coordinators reject names that are not DNS labels.
-    name = command.secret.metadata.name
-    return 14 if is_dns_name(name) and not is_dns_label(name) else 5
-
-
 COMMANDS: Final = (
-    CommandType(PutSecret, put_secret, since=5, needs=_schema_of),
+    CommandType(PutSecret, put_secret, since=5),
     CommandType(DeleteSecret, delete_secret, since=5),
     *rotation.COMMANDS,
     *master_keys.COMMANDS,

@@ -8,7 +8,6 @@ from cloudless.changes.bypasses import Difference
 from cloudless.changes.change import Change, Key
 from cloudless.changes.links import AUDIENCE, GUARDED, links_of
 from cloudless.changes.surroundings import continued
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.core.quick import quick_frozen
@@ -54,8 +53,6 @@ def to_remember(
 ) -> Iterator[SetHostAudience]:
     """Yields the writes that follow from an accepted change. `forgotten` is the namespace, the app and the host of a
     `domain remove`. Raises ResourceExhausted (TooManyAudiences)."""
-    if versions.schema_of_all(state) < SCHEMA:
-        return
     records = state.table(HostAudience)
     for namespace in sorted({key[1] for key in change.written} | ({forgotten[0]} if forgotten else set())):
         difference = Difference(change, namespace, forgotten[1:2] if forgotten else ())
@@ -138,7 +135,5 @@ def fates(change: Change, state: State, app: App) -> Iterator[str]:
         record = state.table(HostAudience).get((namespace, host), HostAudience())
         if guard := next((guard for guard in record.spec.guards if guard.by_hand), None):
             yield f"{host} stops answering, and stays restricted to {guard.audience} for any app that gets this name"
-        elif any(guard.by_hand for guard in Difference(change, namespace).before.guards(host).values()):
-            yield f"{host} stops answering, and its restriction is lost, because a coordinator is not upgraded yet"
         elif is_domain:
             yield f"{host} stops answering, and the domain is removed"

@@ -22,9 +22,7 @@ from cloudless.coordinator.apps.definitions.preflight import check_starts
 from cloudless.coordinator.apps.definitions.resources import request_of, shown
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
 from cloudless.coordinator.apps.updates import routes, trial
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import StartWorkloads
-from cloudless.coordinator.core.schemas import OUTCOMES_SCHEMA, REVISIONS_SCHEMA
 from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.coordinator.network.core.app_networks import lone_networks
 from cloudless.coordinator.network.core.taken_down import exists
@@ -406,8 +404,7 @@ class Applying:
             return
         revision = replace(revision, number=current.number + 1, cause=request.cause[:_TEXT_MAX], actor="")
         backend = self._stage.backend
-        if versions.level(backend.state) >= REVISIONS_SCHEMA:
-            revision = await self._on_trial(revision, deployed)
+        revision = await self._on_trial(revision, deployed)
         if content != before:
             put, digest = contents.seal(backend.state, self._envelope, self._metadata, revision.number, content)
             await backend.write(put)
@@ -427,10 +424,9 @@ class Applying:
         revision = replace(
             revision, unattended=self._unattended, returns_to=self._earlier.number if self._earlier else 0
         )
-        if versions.level(stage.state) >= OUTCOMES_SCHEMA:
-            suspects = revision.watched_routes if app.current.outcome == VERIFYING else ()
-            names = routes.watched(stage.before, app.metadata.namespace, stage.change.written, suspects)
-            revision = replace(revision, watched_routes=names)
+        suspects = revision.watched_routes if app.current.outcome == VERIFYING else ()
+        names = routes.watched(stage.before, app.metadata.namespace, stage.change.written, suspects)
+        revision = replace(revision, watched_routes=names)
         return trial.on_trial(stage.before, revision, deployed)
 
     def _commit(self) -> AppCommit | None:

@@ -13,8 +13,6 @@ from cloudless.coordinator.apps.definitions.preflight import CANNOT_START
 from cloudless.coordinator.apps.git import rights, unrelated
 from cloudless.coordinator.apps.git.state import RecordAppGit, followed
 from cloudless.coordinator.apps.git.variables import emptied
-from cloudless.coordinator.core import versions
-from cloudless.coordinator.core.schemas import OUTCOMES_SCHEMA, REVISIONS_SCHEMA
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current
@@ -214,9 +212,8 @@ class CommitApplying:
         outcome = await Applying(stage, self._request(approved=self._approved), unattended=True).run()
         opened = (str(finding) for finding in outcome.findings if finding.reason == Reason.REACH_OPENED)
         record = self._settled(stage.state, APPLIED, "\n".join([*opened, *outcome.warnings, *self._given.warnings]))
-        if versions.level(stage.state) >= OUTCOMES_SCHEMA:
-            effects = [printable(found.message, _EFFECT_MAX) for found in outcome.findings if found.reason in _EFFECTS]
-            record = replace(record, after=replace(record.after, effects=tuple(effects[:_EFFECTS_MAX])))
+        effects = [printable(found.message, _EFFECT_MAX) for found in outcome.findings if found.reason in _EFFECTS]
+        record = replace(record, after=replace(record.after, effects=tuple(effects[:_EFFECTS_MAX])))
         await stage.backend.write(record)
 
     def _settled(self, state: State, phase: str, message: str) -> RecordAppGit:
@@ -226,7 +223,7 @@ class CommitApplying:
         after = replace(git, commit=self._commit, phase=phase, message=printable(message), approved="", images=images)
         if phase == APPLIED:
             after = replace(after, unapplied_files="", unapplied_onto="", effects=())
-        elif not self._repeats_unapplied(git) and versions.level(state) >= REVISIONS_SCHEMA:
+        elif not self._repeats_unapplied(git):
             files, onto = unrelated.files_digest(self._given.content), unrelated.deployment_digest(state, self._app)
             after = replace(after, unapplied_files=files, unapplied_onto=onto)
         return RecordAppGit(*self._key, git, replace(after, fetch_error=""))

@@ -18,8 +18,6 @@ from cloudless.coordinator.apps.core import members
 from cloudless.coordinator.apps.git import rights, workloads
 from cloudless.coordinator.apps.git.applying import CommitApplying, commit_of, outdated, printable, unsettled
 from cloudless.coordinator.apps.git.state import RecordAppGit, followed
-from cloudless.coordinator.core import versions
-from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import GIT_FOLLOWER
 from cloudless.coordinator.rpc.backend import Backend, BaseHandlers
@@ -206,13 +204,13 @@ def _after(state: State, app: App, report: pb.ReportGitProgressRequest) -> AppGi
     if news == "found" and _HEX.fullmatch(report.found):
         if report.commit.id != git.commit.id:
             raise outdated()
-        pushed = git.commit.id not in ("", report.found) and versions.level(state) >= REVISIONS_SCHEMA
+        pushed = git.commit.id not in ("", report.found)
         return replace(
             git, commit=AppCommit(report.found), pushed=pushed, phase=model.FETCHING, message="", approved=""
         )
     git = replace(unsettled(app, report.epoch, report.commit.id), commit=commit_of(report.commit), fetch_error="")
     if news == "needs_build":
-        stated = sorted(report.build_for.items())[:_SELECTOR_MAX] if versions.level(state) >= REVISIONS_SCHEMA else []
+        stated = sorted(report.build_for.items())[:_SELECTOR_MAX]
         return replace(git, phase=model.BUILDING, build_for={printable(k): printable(v) for k, v in stated})
     if news == "failure":
         return replace(git, phase=model.FAILED, message=printable(report.failure), approved="")

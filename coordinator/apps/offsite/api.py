@@ -23,14 +23,12 @@ from cloudless.coordinator.apps.offsite.state import (
 )
 from cloudless.coordinator.backup.upload import in_daemon_thread
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.rpc.access import CERTIFIED_ADMIN, CLUSTER_ADMIN, CLUSTER_VIEWER
 from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.volumes.core.generations import may_follow_former
 from cloudless.coordinator.volumes.core.protection import (
-    COVER_SCHEMA,
     KEEP_DAYS,
     KEEP_DAYS_MAX,
     OFFSITE_RECENT,
@@ -118,7 +116,7 @@ class Offsite(BaseHandlers):
         state, envelope = backend.state, Envelope.of(backend.keyring)
         before = protection_of(state).offsite or protection_of(state).suspended
         covers_all = request.cover_all if request.HasField("cover_all") else bool(before and before.covers_all)
-        target = replace(target, covers_all=covers_all and schema_of_all(state) >= COVER_SCHEMA)
+        target = replace(target, covers_all=covers_all)
         earlier = destinations.credentials(state, envelope, "", before.destination, now_ms=0) if before else {}
         # Keys are never sent to another server than the one that they were given for.
         keeps = request.keep_credentials and before and before.destination.endpoint == target.destination.endpoint

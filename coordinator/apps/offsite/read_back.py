@@ -18,13 +18,12 @@ from cloudless.coordinator.apps.offsite.state import KEY_PREFIX
 from cloudless.coordinator.backup.upload import in_daemon_thread
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.storage.buckets.snapshot_policy import scheduled
 from cloudless.coordinator.storage.snapshots import rules
 from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.volumes.core.protection import protection_of
-from cloudless.coordinator.volumes.core.snapshots import READ_BACK_SCHEMA, REPOSITORIES, is_usable, stored_in
+from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, is_usable, stored_in
 from cloudless.coordinator.volumes.snapshots import losses
 from cloudless.core.replacing import replace
 from cloudless.errors import CloudlessError, Conflict, NotFound, Unavailable
@@ -143,9 +142,8 @@ async def read_back(backend: Backend, reader: Reader, *, term: int | None = None
             with contextlib.suppress(Conflict, NotFound):  # its bucket has changed meanwhile
                 await store.propose(command, actor=ACTOR, term=term)
 
-    if schema_of_all(state) >= READ_BACK_SCHEMA:
-        await propose(await in_daemon_thread(lambda: reader.changes(state, now_ms=now_ms)))
-        await propose(losses.replacements(backend.state, now_ms=store.now_ms()))
+    await propose(await in_daemon_thread(lambda: reader.changes(state, now_ms=now_ms)))
+    await propose(losses.replacements(backend.state, now_ms=store.now_ms()))
 
 
 async def read_back_now(backend: Backend) -> None:

@@ -23,7 +23,6 @@ from cloudless.coordinator.backup.upload import in_daemon_thread
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
-from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.fsm.apply.imports import ImportedImage
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.store.leader_loop import LeaderLoop
@@ -295,7 +294,7 @@ def _inputs(state: State) -> object:
     kinds += (NetworkPolicy, DisruptionBudget)
     workloads = ((key, record) for key, record in state.workloads.items() if APP_LABEL in record.metadata.labels)
     return (
-        (protection_of(state).copies, schema_of_all(state)),
+        protection_of(state).copies,
         (protection_of(state).offsite, state.table(SealedKey), state.table(SecretRecord), state.table(ImportedImage)),
         {key: (app.metadata, app.spec, app.current, app.created_at_ms) for key, app in state.table(App).items()},
         {key: (record.metadata, record.spec, record.deleting) for key, record in workloads},

@@ -11,10 +11,8 @@ from cloudless.coordinator.apps.core import history, members
 from cloudless.coordinator.apps.restore_points.state import RecordRestorePoints
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
-from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.volumes.core.restore_points import (
     POINTS,
-    SCHEMA,
     AppKey,
     by_app,
     has_data,
@@ -80,7 +78,7 @@ def volumes_of(state: State, app: App) -> list[PersistentVolume]:
 
 def snapshots_for(state: State, app: App) -> dict[str, VolumeSnapshot]:
     """Returns the snapshots that a point of the app would have now, by the name of their volume."""
-    if schema_of_all(state) < SCHEMA or not len(state.table(VolumeSnapshot)):
+    if not len(state.table(VolumeSnapshot)):
         return {}
     volumes = volumes_of(state, app)
     newest = {volume.metadata.name: found for volume in volumes if (found := _newest(state, volume))}

@@ -10,11 +10,9 @@ from cloudless.aio.backoff import exponential_delay
 from cloudless.coordinator.apps.updates import health, volumes
 from cloudless.coordinator.apps.updates.draft import TEXT_MAX, Draft
 from cloudless.coordinator.apps.updates.verdict import judge
-from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.volumes.core.checks import running_check
 from cloudless.coordinator.volumes.core.inventory import holders
 from cloudless.coordinator.volumes.core.snapshots import (
-    READ_BACK_SCHEMA,
     capture_obstacle,
     flaw_of,
     history_of,
@@ -147,7 +145,7 @@ def _verify(draft: Draft, kept: VolumeSnapshot) -> str | None:
     older ones that may have rotted. Returns what it waits for, an empty string if it is whole, and None if it must be
     taken again. The data of a failed update is not worth that delay."""
     state, name = draft.state, kept.metadata.name
-    if not draft.update.was_asked_to_return or schema_of_all(state) < READ_BACK_SCHEMA or not checker_of(state, kept):
+    if not draft.update.was_asked_to_return or not checker_of(state, kept):
         return ""
     repository = repository_of(state, kept)
     check, waiting = repository.check, f"reads back snapshot {name}, which keeps the present data"

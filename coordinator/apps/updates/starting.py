@@ -12,8 +12,6 @@ from cloudless.coordinator.apps.updates import health, reverting, routes, volume
 from cloudless.coordinator.apps.updates.draft import FAILED_KEPT, TEXT_MAX, Draft
 from cloudless.coordinator.apps.updates.revision_snapshots import taken_before
 from cloudless.coordinator.apps.updates.state import AdvancePreparation
-from cloudless.coordinator.core import versions
-from cloudless.coordinator.core.schemas import OUTCOMES_SCHEMA
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.coordinator.volumes.core.snapshots import is_usable
@@ -120,9 +118,8 @@ def begin(draft: Draft, *, actor: str, restore_data: bool) -> None:
         for record in changing
     )
     update = AppUpdate(phase=AppUpdatePhase.PULLING, actor=actor, restore_data=restore_data, images=images)
-    if versions.schema_of_all(draft.state) >= OUTCOMES_SCHEMA:
-        keys = [("Workload", draft.namespace, workload.name) for workload in workloads]
-        update = replace(update, watched_routes=routes.watched(draft.state, draft.namespace, keys, ()))
+    keys = [("Workload", draft.namespace, workload.name) for workload in workloads]
+    update = replace(update, watched_routes=routes.watched(draft.state, draft.namespace, keys, ()))
     protected = volumes_to_protect(draft, restore_data=restore_data)
     require_restartable(draft, new)
     draft.add(replace(update, workloads=workloads, volumes=protected))

@@ -1,56 +1,35 @@
-"""Builds the health records that are logged with a node's state: reliability, online hours and clock offset.
-
-They are written only if every coordinator supports schema 3. An older one would drop them, and its state would diverge.
-"""
+"""Builds the health records that are logged with a node's state: reliability, online hours and clock offset."""
 
 import zlib
 from collections.abc import Iterable
 from typing import Final
 
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import ReportNode
 from cloudless.coordinator.core.health import online_hours, reliability
 from cloudless.coordinator.core.health.liveness import LEFT
-from cloudless.coordinator.core.schemas import (
-    AUTO_GRACE_SCHEMA,
-    DEVICE_RELEASE_SCHEMA,
-    DEVICE_SHARE_SCHEMA,
-    device_for_schema_13,
-)
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import DeviceInfo, Node, NodeState, ReplicaPhase, ReplicaStatus
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.labels import RESTRICTED
 
-SCHEMA: Final = 3
 REFRESH_MS: Final = 6 * 3_600_000
 _SPREAD_MS: Final = 3_600_000
 SKEW_STEP_MS: Final = 1_000  # smaller changes of the clock offset are not recorded
 _NOT_STARTED: Final = frozenset({ReplicaPhase.ASSIGNED, ReplicaPhase.PREPARING, ReplicaPhase.STARTING})
 
 
-def is_supported(state: State) -> bool:
-    """Returns whether all coordinators know the log schema of health records."""
-    return versions.schema_of_all(state) >= SCHEMA
-
-
-def recordable(device: DeviceInfo, state: State) -> DeviceInfo:
-    """Returns the device's description without administrator-only labels and fields that some coordinator would
-    drop."""
-    if any(key.startswith(RESTRICTED) for key in device.labels):
-        own = {key: value for key, value in device.labels.items() if not key.startswith(RESTRICTED)}
-        device = replace(device, labels=own)
-    if (device.release is not None or device.cdi_devices) and versions.schema_of_all(state) < DEVICE_RELEASE_SCHEMA:
-        device = replace(device, release=None, cdi_devices=())
-    if versions.schema_of_all(state) < DEVICE_SHARE_SCHEMA:
-        device = device_for_schema_13(device)  # the session records the other fields after the last upgrade
-    return device if device.owner is None or is_supported(state) else replace(device, owner=None)
+def recordable(device: DeviceInfo) -> DeviceInfo:
+    """Returns the device's description without the labels that only an administrator may set."""
+    if not any(key.startswith(RESTRICTED) for key in device.labels):
+        return device
+    own = {key: value for key, value in device.labels.items() if not key.startswith(RESTRICTED)}
+    return replace(device, labels=own)
 
 
 def with_health(report: ReportNode, state: State, *, now_ms: int, failed_starts: int = 0) -> ReportNode:
     """Returns the report with the node's health records as of `now_ms` (wall clock). An unknown node has no records."""
     node = state.nodes.get(report.node_id)
-    if node is None or not is_supported(state):
+    if node is None:
         return report
     becomes = report.state or node.state or NodeState.ENROLLING
     fell_silent = node.state is NodeState.READY and becomes is NodeState.UNREACHABLE
@@ -61,15 +40,14 @@ def with_health(report: ReportNode, state: State, *, now_ms: int, failed_starts:
         lost=fell_silent and not report.reason.startswith(LEFT),
         failed_starts=failed_starts,
     )
-    if versions.schema_of_all(state) >= AUTO_GRACE_SCHEMA:
-        record = reliability.with_absences(record, node, now_ms=now_ms, state=becomes)
+    record = reliability.with_absences(record, node, now_ms=now_ms, state=becomes)
     presence = online_hours.observed(node, now_ms=now_ms)
     return replace(report, reliability=record, presence=presence)
 
 
-def skew_to_record(node: Node, skew_ms: int, state: State) -> int | None:
+def skew_to_record(node: Node, skew_ms: int) -> int | None:
     """Returns the node's clock offset if it has changed enough to be recorded, else None."""
-    return skew_ms if abs(skew_ms - node.clock_skew_ms) > SKEW_STEP_MS and is_supported(state) else None
+    return skew_ms if abs(skew_ms - node.clock_skew_ms) > SKEW_STEP_MS else None
 
 
 def failed_to_start(was: ReplicaStatus, status: ReplicaStatus) -> bool:

@@ -2,7 +2,6 @@
 
 from typing import Final
 
-from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ReportNetwork
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -42,4 +41,4 @@ def _check(command: ReportNetwork) -> None:
         raise InvalidArgument(f"a host has at most {HOST_NETWORKS_MAX} IPv4 networks", reason="BadEndpoint")
 
 
-COMMANDS: Final = (CommandType(ReportNetwork, report_network, since=7, needs=schemas.of_network_report),)
+COMMANDS: Final = (CommandType(ReportNetwork, report_network, since=7),)

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from cloudless.coordinator.core import lifecycle, schemas, versions
+from cloudless.coordinator.core import lifecycle, versions
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import EnrollNode, RemoveNode, RenewCertificate, ReportNode, UpdateNode
 from cloudless.coordinator.core.health import online_hours
@@ -323,6 +323,6 @@ COMMANDS: Final = (
     CommandType(EnrollNode, enroll_node, since=1),
     CommandType(RenewCertificate, renew_certificate, since=1),
     CommandType(UpdateNode, update_node, since=1),
-    CommandType(RemoveNode, remove_node, since=1, needs=schemas.of_node_removal),
-    CommandType(ReportNode, report_node, since=1, needs=schemas.of_node_report),
+    CommandType(RemoveNode, remove_node, since=1),
+    CommandType(ReportNode, report_node, since=1),
 )

@@ -8,7 +8,7 @@ from typing import Final
 
 from cloudless.coordinator.access.core.quotas.limits import KIND as QUOTA
 from cloudless.coordinator.access.core.quotas.placement import Headroom
-from cloudless.coordinator.core import schemas, versions
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ApplyPlan, PlannedReplica
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -413,4 +413,4 @@ def _mark_lost(t: Transition, record: WorkloadRecord, replica_id: str) -> None:
     )
 
 
-COMMANDS: Final = (CommandType(ApplyPlan, apply_plan, since=1, needs=schemas.of_plan),)
+COMMANDS: Final = (CommandType(ApplyPlan, apply_plan, since=1),)

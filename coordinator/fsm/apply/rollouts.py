@@ -239,4 +239,4 @@ def _emit(
     )
 
 
-COMMANDS: Final = (CommandType(ControlRollout, control_rollout, since=3, needs=schemas.of_admission),)
+COMMANDS: Final = (CommandType(ControlRollout, control_rollout, since=3),)

@@ -4,7 +4,7 @@ import re
 from typing import Final
 
 from cloudless.coordinator.access.core import lineage
-from cloudless.coordinator.core import schemas, versions
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import CreateToken, RevokeToken
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -167,6 +167,6 @@ def pattern_admits(pattern: str, name: str) -> bool:
 
 
 COMMANDS: Final = (
-    CommandType(CreateToken, create_token, since=1, needs=schemas.of_token),
+    CommandType(CreateToken, create_token, since=1),
     CommandType(RevokeToken, revoke_token, since=1),
 )

@@ -8,7 +8,7 @@ priority, rollout, disruption, labels, annotations) take effect without replacin
 from collections.abc import Mapping
 from typing import Final
 
-from cloudless.coordinator.core import schemas, versions
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import (
     EXISTS,
@@ -306,11 +306,11 @@ def revert_workload(t: Transition, record: WorkloadRecord, to: WorkloadRevision,
 
 
 COMMANDS: Final = (
-    CommandType(PutWorkload, put_workload, since=1, needs=schemas.of_workload),
-    CommandType(ScaleWorkload, scale_workload, since=1, needs=schemas.of_admission),
+    CommandType(PutWorkload, put_workload, since=1),
+    CommandType(ScaleWorkload, scale_workload, since=1),
     CommandType(AmendGeneration, amend_generation, since=17),
     CommandType(StopWorkloads, stop_workloads, since=_STOPS_SCHEMA),
     CommandType(StartWorkloads, start_workloads, since=_STOPS_SCHEMA),
     CommandType(DeleteWorkload, delete_workload, since=1),
-    CommandType(RestartWorkload, restart_workload, since=1, needs=schemas.of_admission),
+    CommandType(RestartWorkload, restart_workload, since=1),
 )

@@ -6,7 +6,6 @@ from itertools import islice
 from typing import Final
 
 from cloudless.api.v1 import service_pb2
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult, Change
@@ -74,9 +73,9 @@ def command_of(node_id: str, report: service_pb2.NodePortReport) -> ReportNodePo
 
 
 def needs_entry(state: State, command: ReportNodePorts) -> bool:
-    """Returns whether the report changes anything and all coordinators support the command."""
+    """Returns whether the report changes anything."""
     node = state.nodes.get(command.node_id)
-    if node is None or versions.schema_of_all(state) < SCHEMA:
+    if node is None:
         return False
     known = _report(state, node)
     return bool(command.ports) if known is None else (known.host, known.ports) != (command.host, command.ports)

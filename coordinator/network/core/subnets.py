@@ -8,26 +8,16 @@ from typing import Final
 from urllib.parse import unquote
 
 from cloudless.api.v1 import session_pb2
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import ReportNetwork
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import Node, NodeNetwork
 from cloudless.core.overlay import subnets
 
-SCHEMA: Final = 7
-_SCHEMA_OF_RELAYS: Final = 9
-_SCHEMA_OF_REASONS: Final = 11
-_SCHEMA_OF_HOST_NETWORKS: Final = 18
 ENDPOINTS_MAX: Final = 16
 HOST_NETWORKS_MAX: Final = 64
 _REPORTED_MAX: Final = 256
 SUBNETS_MAX: Final = 8
 _SUBNET_LENGTH_MAX: Final = 32  # longer than any IPv4 CIDR; bounds node input that goes into the log
-
-
-def is_understood(state: State) -> bool:
-    """Returns whether every coordinator supports the log entries for the overlay network."""
-    return versions.schema_of_all(state) >= SCHEMA
 
 
 def report(
@@ -55,19 +45,15 @@ def report(
                 found[subnets.endpoint(host, port)] = None
     endpoints = tuple(found)[:ENDPOINTS_MAX] if 0 < reported.port <= 65535 else ()
     held = tuple(subnet[:_SUBNET_LENGTH_MAX] for subnet in reported.held[:SUBNETS_MAX])
-    relays = reported.relays and bool(endpoints) and versions.schema_of_all(state) >= _SCHEMA_OF_RELAYS
+    relays = reported.relays and bool(endpoints)
     subnet = reported.subnet[:_SUBNET_LENGTH_MAX]
     node = state.nodes.get(node_id)
     had = node.network.subnets if node is not None and node.network is not None else ()
     refused = _outside(had, subnet, (replicas, *own_subnets)) or _excess(had, subnet, held)
     if refused:
         subnet = ""
-        if versions.schema_of_all(state) < _SCHEMA_OF_REASONS:
-            refused = ""
-    of_host: tuple[str, ...] = ()
-    if versions.schema_of_all(state) >= _SCHEMA_OF_HOST_NETWORKS:
-        valid = filter(subnets.is_network, reported.host_networks[:_REPORTED_MAX])
-        of_host = tuple(network for network in valid if subnets.overlaps(network, (replicas, *had)))[:HOST_NETWORKS_MAX]
+    valid = filter(subnets.is_network, reported.host_networks[:_REPORTED_MAX])
+    of_host = tuple(network for network in valid if subnets.overlaps(network, (replicas, *had)))[:HOST_NETWORKS_MAX]
     return ReportNetwork(node_id, replicas, subnet, held, endpoints, relays, refused, of_host)
 
 

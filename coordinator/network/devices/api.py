@@ -44,7 +44,6 @@ class AccessDevices(BaseHandlers):
             gateway=to_proto(gateway, pb.AccessGateway),
             dns=str(IPv4Network(plan.devices)[1]),
             allowed_ips=routed,
-            warning=gateways.too_old_for_apps(backend.state, gateway.node_id) if device.apps else "",
         )
 
     async def ListAccessDevices(

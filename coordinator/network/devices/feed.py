@@ -7,12 +7,10 @@ from typing import Final
 import structlog
 
 from cloudless.api.v1 import access_pb2 as pb
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.core.subnets import host_of_peer
 from cloudless.coordinator.network.devices import gateways, table
-from cloudless.coordinator.network.devices.state import SCHEMA
 from cloudless.coordinator.network.public_hosts import public_host
 from cloudless.coordinator.sessions.role_feed import RolePeer
 from cloudless.coordinator.store.store import Store
@@ -117,8 +115,6 @@ class Link:
     async def _propose(self, node: Node, report: pb.AccessReport) -> bool:
         """Proposes the report if it is worth a log entry. Returns False if that must be retried."""
         state = self._feed.store.snapshot.state
-        if versions.schema_of_all(state) < SCHEMA:  # during an upgrade
-            return False
         command = gateways.command_for(
             state, node, report, seen_at=public_host(state, host_of_peer(self._peer.address))
         )

@@ -10,7 +10,6 @@ from cloudless.core.replacing import replace
 from cloudless.core.syntax.host_names import parse_address
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.access.model import (
-    APPS_FEATURE,
     GATEWAY_LABEL,
     NODE_NOT_READY,
     AccessDevice,
@@ -58,14 +57,6 @@ def choose(state: State, node_id: str) -> AccessGateway:
             remedy="see `cloudlessctl access gateways`",
         )
     return best
-
-
-def too_old_for_apps(state: State, node_id: str) -> str:
-    """Returns a warning if the gateway's agent is too old for devices that name apps, and "" otherwise."""
-    node = state.nodes.get(node_id)
-    if node is None or node.device.has_feature(APPS_FEATURE):
-        return ""
-    return f"the device reaches none of its apps until the agent of gateway {node_id} is upgraded"
 
 
 def _scope(host: str) -> tuple[bool, bool, bool]:

@@ -16,7 +16,6 @@ from cloudless.aio import work_pool
 from cloudless.aio.clock import Clock
 from cloudless.api.v1 import ingress_table_pb2 as pb
 from cloudless.coordinator.access.secrets.encryption import Envelope
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.certificates import serving
@@ -25,7 +24,7 @@ from cloudless.coordinator.network.core.subnets import host_of_peer
 from cloudless.coordinator.network.ingress import table
 from cloudless.coordinator.network.ingress.listeners import Listeners, OpenChannel
 from cloudless.coordinator.network.ingress.reports import report_of
-from cloudless.coordinator.network.ingress.state import SCHEMA, IngressNode
+from cloudless.coordinator.network.ingress.state import IngressNode
 from cloudless.coordinator.network.ingress.users import Users
 from cloudless.coordinator.network.public_hosts import public_host
 from cloudless.coordinator.sessions.role_feed import RolePeer
@@ -244,12 +243,9 @@ class Link:
         store, node_id = self._feed.store, self.peer.node_id
         while (report := self._report) is not None and self._is_labelled():
             state = store.snapshot.state
-            seen_at, schema = public_host(state, host_of_peer(self.peer.address)), versions.schema_of_all(state)
-            command = await self._listeners.added(state, report_of(node_id, report, seen_at=seen_at, schema=schema))
+            seen_at = public_host(state, host_of_peer(self.peer.address))
+            command = await self._listeners.added(state, report_of(node_id, report, seen_at=seen_at))
             known = state.table(IngressNode).get(("", node_id))
-            if schema < SCHEMA:  # during an upgrade
-                await asyncio.sleep(RETRY_S)
-                continue
             try:
                 await serving.acknowledge(store, node_id, report.challenge_tokens[:TOKENS_MAX])
                 enrolled_at_ms = state.nodes[node_id].enrolled_at_ms

@@ -21,10 +21,8 @@ _TEXT_MAX: Final = 300
 _REASONS: Final = ("", "ProxyMissing", "PortTaken", "ProxyFailed")
 
 
-def report_of(node_id: str, report: pb.IngressReport, *, seen_at: str, schema: int = 0) -> ReportIngress:
-    """Converts a node's report into a bounded command. `seen_at` is the node's address as others see it, and `schema`
-    the one that all coordinators know."""
-    has_checks = report.HasField("backends") and schema >= backend_checks.SCHEMA
+def report_of(node_id: str, report: pb.IngressReport, *, seen_at: str) -> ReportIngress:
+    """Converts a node's report into a bounded command. `seen_at` is the node's address as others see it."""
     return ReportIngress(
         node_id,
         IngressNodeReport(
@@ -34,8 +32,8 @@ def report_of(node_id: str, report: pb.IngressReport, *, seen_at: str, schema: i
             reason=report.reason if report.reason in _REASONS else "ProxyFailed",
             message=_text(report.message),
             rejected={_text(rejection.id): _text(rejection.message) for rejection in report.rejected[:REJECTIONS_MAX]},
-            backends=_checks(report.backends) if has_checks else None,
-            closed=tuple(map(_closed, report.closed[:_CLOSED_MAX])) if schema >= backend_checks.SCHEMA else (),
+            backends=_checks(report.backends) if report.HasField("backends") else None,
+            closed=tuple(map(_closed, report.closed[:_CLOSED_MAX])),
         ),
     )
 

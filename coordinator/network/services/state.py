@@ -112,23 +112,12 @@ def _lowest_free(t: Transition, text: str) -> str:
     )
 
 
-def _needed_schema(command: PutService) -> int:
-    spec = command.spec
-    if spec.needs_schema_14:
-        return 14
-    if spec.ip_families:
-        return 9
-    if spec.allow_from or spec.backends or spec.prefer_close or any(port.node_port for port in spec.ports):
-        return 8
-    return 1
-
-
 def _emit_events(t: Transition, namespace: str, name: str, word: str, description: str) -> None:
     t.emit(f"network.service_{word}", f"service/{namespace}/{name}", description, namespace=namespace)
 
 
 COMMANDS: Final = (
-    CommandType(PutService, put_service, since=6, needs=_needed_schema),
+    CommandType(PutService, put_service, since=6),
     CommandType(DeleteService, delete_service, since=6),
     port_reports.COMMAND,
 )

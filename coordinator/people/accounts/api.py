@@ -127,7 +127,7 @@ async def remove(backend: Backend, name: str, *, dry_run: bool = False) -> pb.Re
         ended=removal.ended(state, directory, actor, now_ms=now_ms),
         remaining=removal.remaining(state, directory, actor, now_ms=now_ms),
     )
-    await backend.write_or_dry_run(removal.command(state, actor), dry_run=dry_run)
+    await backend.write_or_dry_run(removal.command(actor), dry_run=dry_run)
     return response
 
 

@@ -5,9 +5,7 @@ from typing import Final
 
 import structlog
 
-from cloudless.coordinator.access.core import lineage
 from cloudless.coordinator.cluster.member_certificates import BATCH_MAX, described
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.authority import MemberCertificate, RecordCertificates, is_member, recorded
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.core.replacing import replace
@@ -53,5 +51,5 @@ class UseRecorder:
             return known is None or certificate.used_at_ms >= known.used_at_ms + PRECISION_MS
 
         news = tuple(filter(is_news, seen(self._backend)))[:BATCH_MAX]
-        if news and versions.schema_of_all(state) >= lineage.SCHEMA:
+        if news:
             await self._backend.store.propose(RecordCertificates(news), actor="system/authority")

@@ -5,9 +5,8 @@ from collections.abc import Iterator
 
 from cloudless.coordinator.access.api_tokens.state import INVITATION, is_usable
 from cloudless.coordinator.access.core import rbac
-from cloudless.coordinator.access.core.accounts import OWN, PROVIDED, SCHEMA, folded
+from cloudless.coordinator.access.core.accounts import OWN, PROVIDED, folded
 from cloudless.coordinator.access.login.identity import NAME_LENGTH_MAX
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import Command, RevokeUser
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.registry import Batch
@@ -39,13 +38,11 @@ def actor_named(directory: Directory, name: str) -> str:
     raise NotFound(f"user {name.removeprefix(OWN)} does not exist", reason="UserUnknown", remedy=remedy)
 
 
-def command(state: State, actor: str) -> Command:
-    """Returns the command that revokes a user, closes the account, or does both."""
+def command(actor: str) -> Command:
+    """Returns the command that closes the account, and revokes it if it is the fabric's own user."""
     if not actor.startswith(OWN):
         return CloseAccount(actor)
-    revocation = RevokeUser(actor.removeprefix(OWN))
-    # During an upgrade this alone must do. It ends all that a user can have before the upgrade, except join tokens.
-    return revocation if versions.schema_of_all(state) < SCHEMA else Batch.of([revocation, CloseAccount(actor)])
+    return Batch.of([RevokeUser(actor.removeprefix(OWN)), CloseAccount(actor)])
 
 
 def ended(state: State, directory: Directory, actor: str, *, now_ms: int) -> Iterator[str]:
@@ -61,7 +58,7 @@ def ended(state: State, directory: Directory, actor: str, *, now_ms: int) -> Ite
             token.purpose == INVITATION and is_usable(state, token, now_ms) for token in tokens_of(state, actor)
         ),
         "S3 key": sum(keys.works(state, key, now_ms) for key in s3_keys),
-        "join token": len(join_tokens_of(state, actor, now_ms)) if versions.schema_of_all(state) >= SCHEMA else 0,
+        "join token": len(join_tokens_of(state, actor, now_ms)),
     }
     yield from ["the password"] if person.has_password else ()
     yield from ["the second factor"] if person.has_second_factor else ()
@@ -88,8 +85,6 @@ def remaining(state: State, directory: Directory, actor: str, *, now_ms: int) ->
         for token in (candidate for candidate in own if not candidate.revoked and now_ms < candidate.expires_at_ms):
             revoke = f"cloudlessctl secret revoke {name} {token.id} -n {namespace}"
             yield f"A token that they made for a secret stays, until you run `{revoke}`."
-    if versions.schema_of_all(state) < SCHEMA and (joins := join_tokens_of(state, actor, now_ms)):
-        yield f"Their join tokens stay: cloudlessctl node token revoke {' '.join(join.id for join in joins)}"
     person = directory.person(actor)
     if person.sites and person.sessions:
         yield (

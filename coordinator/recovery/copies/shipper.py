@@ -15,7 +15,6 @@ from cloudless.api.v1 import recovery_copy_pb2 as pb
 from cloudless.backups.control_plane.parts import OUTBOX
 from cloudless.coordinator.backup.coverage import BackupCopy, RecoveryStatus
 from cloudless.coordinator.cluster.join import read_identity
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.recovery.copies import plan
 from cloudless.coordinator.recovery.copies.chain import Chain
@@ -23,7 +22,7 @@ from cloudless.coordinator.recovery.copies.holders import Holders
 from cloudless.coordinator.recovery.copies.mirror import Job, Mirror
 from cloudless.coordinator.recovery.copies.places import BucketPlace, NodePlace, Place
 from cloudless.coordinator.recovery.keys import first_key
-from cloudless.coordinator.recovery.keys.state import SCHEMA, RecoveryKeyRecord, recovery_key_of
+from cloudless.coordinator.recovery.keys.state import RecoveryKeyRecord, recovery_key_of
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.core.access.master_key import MasterKeys
@@ -56,7 +55,7 @@ class RecoveryShipper(LeaderLoop):
         """Returns the recovery key's id and local file, with the copies and failures of the shipment."""
         backend, shipment = self._backend, self._shipment
         if (record := recovery_key_of(backend.state)) is None:
-            return RecoveryStatus("" if versions.schema_of_all(backend.state) >= SCHEMA else None)
+            return RecoveryStatus("")
         key_file = await asyncio.to_thread(first_key.file_of, backend.config.data_dir, record.key.id)
         if shipment is None:
             return RecoveryStatus(record.key.id, key_file, failures=(self._bug,) if self._bug else ())

@@ -7,7 +7,6 @@ from typing import Any, Final, Protocol
 
 import structlog
 
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.releases.core import catalog
 from cloudless.coordinator.releases.core.catalog import Release
 from cloudless.coordinator.releases.core.machines import coordinators
@@ -111,7 +110,7 @@ class OwnMachine:
         known = report_of(state, self._id) or CoordinatorRelease()
         stored = known.stored if stored is None else stored
         report = CoordinatorRelease(Metadata(self._id, ""), known.revision, status, stored, self._copies.problem[:300])
-        if report != known and versions.schema_of_all(state) >= catalog.SCHEMA:
+        if report != known:
             await self._store.propose(ReportCoordinatorRelease(report), actor=f"coordinator/{self._id}")
 
     async def _install(self, turn: UpgradeTurn) -> None:

@@ -12,7 +12,6 @@ from cryptography import x509
 from cloudless.api.v1 import auth_pb2, control_pb2
 from cloudless.changes.finding import Finding
 from cloudless.console.host import Api
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.rpc.access import API, DEFAULT_NAMESPACE
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.connections.sources import peer_name
@@ -29,7 +28,6 @@ if TYPE_CHECKING:
     from google.protobuf.message import Message
 
 _PATHS: Final = {method.name: path for path, method in METHODS.items() if path.startswith(API)}
-_LOGOUTS_SCHEMA: Final = 17
 
 
 class _PipelineApi:
@@ -98,9 +96,8 @@ class CoordinatorHost:
         return self._for_session(secret.partition(".")[0], logouts)
 
     async def log_out(self, api: Api, credential: str) -> None:
-        """Ends the user's console sessions, if the fabric counts logouts."""
-        if self._counts_logouts():
-            await api.call("EndConsoleSessions", auth_pb2.EndConsoleSessionsRequest())
+        """Ends the user's console sessions."""
+        await api.call("EndConsoleSessions", auth_pb2.EndConsoleSessionsRequest())
 
     def anonymous(self, request: web.BaseRequest) -> Api:
         return _PipelineApi(self._pipeline, request, None)
@@ -115,14 +112,9 @@ class CoordinatorHost:
             await api.call("WhoAmI", control_pb2.WhoAmIRequest())
         return api
 
-    def _counts_logouts(self) -> bool:
-        """Returns whether all coordinators have the schema that counts console logouts."""
-        return versions.schema_of_all(self._backend.state) >= _LOGOUTS_SCHEMA
-
     def _for_session(self, token: str, logouts: int) -> str:
-        """Appends the count of logouts to a token, which then works until the next one. An earlier release would refuse
-        that form, so the token is unchanged until all coordinators support it."""
-        return f"{token}.{logouts}" if "." not in token and self._counts_logouts() else token
+        """Appends the count of logouts to a token, which then works until the next one."""
+        return f"{token}.{logouts}" if "." not in token else token
 
 
 @lru_cache(maxsize=2)

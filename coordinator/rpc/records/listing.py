@@ -6,7 +6,7 @@ import hashlib
 import heapq
 import json
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from cloudless.coordinator.core.link_index import INDEXED
@@ -99,15 +99,6 @@ def query(
         digest=hashlib.sha256(encoded.encode()).hexdigest()[:12],
         namespace="" if every else namespace,
     )
-
-
-def inline_query(
-    call: Call, request: policy_pb2.ListPoliciesRequest | secret_pb2.ListSecretsRequest, role: Role
-) -> Query[Any]:
-    """Builds the query for a request that has the fields of `ListOptions` itself. Its digest matches the page tokens of
-    older coordinators."""
-    digest = f"{request.all_namespaces or namespace_or_default(request.namespace)}/{request.label_selector}"[:200]
-    return replace(query(call, request, role=role), digest=digest)
 
 
 def cluster_wide(where: Callable[[Any], bool] = everything) -> Query[Any]:

@@ -5,7 +5,6 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.storage.buckets.grants import in_use, is_gateway, serves_buckets
 from cloudless.coordinator.storage.core.storage_nodes import storage_node
@@ -20,7 +19,6 @@ if TYPE_CHECKING:
 
 GONE_AFTER_MS: Final = 4 * 3_600_000
 NODE_ABSENT_MS: Final = 60_000  # covers a session whose coordinator died before it could record the end
-_LOG_SCHEMA: Final = 16
 _WITNESSES: Final = 2  # of each holder: so many other holders, and so many gateways
 _ADDRESSES_MAX: Final = 32
 _BYTES_MAX: Final = 2**60
@@ -40,7 +38,6 @@ def role(state: State, node_id: str) -> tuple[bool, bool]:
         in_use(state) and node.device.has_feature(HOLDER_FEATURE)
     )
     wanted = (holds or serves_buckets(state, node_id)) and node.device.has_feature(STORAGE_FEATURE)
-    wanted = wanted and versions.schema_of_all(state) >= _LOG_SCHEMA
     return wanted, wanted and is_gateway(node)
 
 

@@ -7,7 +7,6 @@ from typing import Final, NamedTuple
 
 from cloudless.api.v1 import replica_log_pb2 as pb
 from cloudless.coordinator.access.secrets.encryption import Envelope
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc import access
@@ -38,7 +37,6 @@ RETENTION_MS_MAX: Final = 3650 * 24 * _HOUR_MS
 QUOTA_BYTES_MIN: Final = 16 * 2**20
 APPEND_BYTES_MAX: Final = 2 * 2**20
 APPEND_LINES_MAX: Final = 40_000
-_SCHEMA: Final = 17
 
 
 class Parts(NamedTuple):
@@ -79,9 +77,6 @@ class Logs(BaseHandlers):
             raise InvalidArgument("the retention must be from 1h to 3650d", reason="BadLogArchive")
         if request.quota_bytes and request.quota_bytes < QUOTA_BYTES_MIN:
             raise InvalidArgument("the quota must be at least 16Mi", reason="BadLogArchive")
-        if versions.schema_of_all(backend.state) < _SCHEMA:
-            what = "the log archive needs this release on every coordinator"
-            raise FailedPrecondition(what, reason="UpgradeInProgress", remedy="finish the upgrade")
         await backend.store.read_barrier()
         if request.enabled or log_archive.archive_bucket(backend.state) is not None:
             await sealing.write_sealed(backend, lambda state: self._put(state, request))

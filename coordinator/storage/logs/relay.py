@@ -15,9 +15,9 @@ from cloudless.coordinator.rpc.services.channels import frames
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.storage.core.storage_nodes import holders
 from cloudless.coordinator.store.store import Store
+from cloudless.core.oldest_release import is_outdated
 from cloudless.errors import CloudlessError, Corrupt, Unavailable
 
-_SCHEMA: Final = 17
 _NODES_TRIED: Final = 3
 _CALL_S: Final = 45.0
 _FRAME_BYTES: Final = 256 * 1024
@@ -45,7 +45,7 @@ class ChunkRelay:
         """Sends the call to up to three online holders, `preferred` ones first, and returns the first answer."""
         state = self._store.snapshot.state
         online = (holder for holder in holders(state).values() if holder.online)
-        able = [holder for holder in online if state.nodes[holder.node_id].device.spec_schema >= _SCHEMA]
+        able = [holder for holder in online if not is_outdated(state.nodes[holder.node_id].device.agent_version)]
         able.sort(key=lambda h: (h.node_id in self._suspects, h.node_id not in preferred, h.metered, not h.stable))
         failure: CloudlessError = Unavailable(
             "no node that lends disk space is online", reason="NoHolder", remedy="see `cloudlessctl storage status`"

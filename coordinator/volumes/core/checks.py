@@ -14,7 +14,6 @@ from cloudless.core.storage.volume_tasks import CheckScope, RestoreTask, Snapsho
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSnapshot
 
-CHECK_SCHEMA: Final = 17
 PARTS: Final = 4  # in which the weekly checks read a large repository
 
 

@@ -2,11 +2,10 @@
 
 from typing import Final
 
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import ReportVolumes
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.volumes.core.protection import SCHEMA, protection_of
+from cloudless.coordinator.volumes.core.protection import protection_of
 from cloudless.core.model import Node, NodeHeadroom, NodeUsage, Severity
 from cloudless.core.replacing import replace
 
@@ -20,7 +19,7 @@ def report_of(state: State, node_id: str, usage: NodeUsage) -> ReportVolumes | N
     """Returns the command that records the node's headroom, or None if the record is close enough. Only default copies
     need the free space."""
     node = state.nodes.get(node_id)
-    if node is None or versions.schema_of_all(state) < SCHEMA:
+    if node is None:
         return None
     known = node.headroom or NodeHeadroom()
     free_bytes = usage.volume_room_bytes if protection_of(state).copies else None

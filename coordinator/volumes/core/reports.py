@@ -9,7 +9,7 @@ from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import ReportVolumes, VolumeGrowth
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core import found_copies, protection
-from cloudless.coordinator.volumes.core.inventory import THIN_SCHEMA, follows_use, free_bytes, volumes_on
+from cloudless.coordinator.volumes.core.inventory import follows_use, free_bytes, volumes_on
 from cloudless.coordinator.volumes.core.table import UNCLAIMED_MAX, VOLUMES_MAX
 from cloudless.core.model import VolumeObservation, VolumePresence
 from cloudless.core.replacing import replace
@@ -24,7 +24,6 @@ QUOTA_USED_UP: Final = "is filling up and cannot grow: the storage quota of its 
 BEYOND_QUOTA: Final = "is older than its namespace's storage quota, which is used up; give it a size to limit it"
 _MIB: Final = 2**20
 _MESSAGE_MAX: Final = 512
-_FILES_SCHEMA: Final = 19
 _EPOCH_MAX: Final = 2**62
 _UID: Final = re.compile(r"[0-9a-f]{32}")
 
@@ -66,16 +65,9 @@ def report_of(
     news, growth = [], []
     for observation in filter(is_well_formed, observations):
         seen = replace(observation, message=observation.message[:_MESSAGE_MAX])
-        if seen.thin and versions.schema_of_all(state) < THIN_SCHEMA:
-            seen = replace(seen, thin=False)
         volume = known.get(seen.uid)
-        if versions.schema_of_all(state) < protection.SCHEMA:
-            seen = replace(seen, broken=False, fingerprint=0)
         if seen.unapplied_files or seen.left_files:
-            count = REPORTED_MAX if versions.schema_of_all(state) >= _FILES_SCHEMA else 0
-            seen = replace(
-                seen, unapplied_files=_paths(seen.unapplied_files, count), left_files=_paths(seen.left_files, count)
-            )
+            seen = replace(seen, unapplied_files=_paths(seen.unapplied_files), left_files=_paths(seen.left_files))
         other = state.table(PersistentVolume).get((seen.namespace, seen.name)) if volume is None else None
         if other is not None and other.spec.share is not None and other.status.uid == seen.uid:
             continue  # another node reports on it
@@ -104,9 +96,9 @@ def report_of(
     return ReportVolumes(node_id, tuple(news[:OBSERVATIONS_MAX]), tuple(growth[:OBSERVATIONS_MAX])) if news else None
 
 
-def _paths(reported: tuple[str, ...], count: int) -> tuple[str, ...]:
-    """Returns the first `count` paths, each cut to the length limit."""
-    return tuple(path[:_MESSAGE_MAX] for path in reported[:count])
+def _paths(reported: tuple[str, ...]) -> tuple[str, ...]:
+    """Returns the first paths, each cut to the length limit."""
+    return tuple(path[:_MESSAGE_MAX] for path in reported[:REPORTED_MAX])
 
 
 def is_failed(state: State, volume: PersistentVolume, seen: VolumeObservation) -> bool:

@@ -25,10 +25,7 @@ from cloudless.resources.volume.model import (
 from cloudless.resources.volume.thin import STEP_BYTES, size_for
 from cloudless.resources.volume.transfer import VolumeFill
 
-SCHEMA: Final = 14  # of log entries about volumes
-TRANSFER_SCHEMA: Final = 16  # of those about snapshots and transfers
 RESTORE_SCHEMA: Final = 17  # from which entries protect the data that a restored backup does not know
-STANDBY_SCHEMA: Final = 17  # of those about standbys and direct moves
 VOLUMES_MAX: Final = 5000  # every coordinator holds all records in memory
 UNCLAIMED_MAX: Final = 100  # on one node, so that no node can fill the table
 

@@ -5,7 +5,6 @@ from collections.abc import Iterable, Iterator
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
-from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.volumes.core.inventory import (
     claims,
     closure,
@@ -16,7 +15,6 @@ from cloudless.coordinator.volumes.core.inventory import (
     volumes_on,
 )
 from cloudless.coordinator.volumes.core.standbys import shown_standby
-from cloudless.coordinator.volumes.core.table import TRANSFER_SCHEMA
 from cloudless.core.model import Replica, WorkloadRecord
 from cloudless.core.nodes import leases
 from cloudless.core.replacing import replace
@@ -67,7 +65,7 @@ def awaits_move(state: State, replica: Replica) -> bool:
     move of a damaged volume waits for its repair, however often it has failed."""
     if not replica.volumes or not takes_snapshots(state.nodes[replica.node_id]):
         return False
-    return schema_of_all(state) >= TRANSFER_SCHEMA and any(
+    return any(
         undecided(volume)
         or (
             leaves_on_drain(volume)

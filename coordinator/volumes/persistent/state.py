@@ -14,7 +14,7 @@ from cloudless.coordinator.volumes.core.demand import VolumeDemand, capacity_for
 from cloudless.coordinator.volumes.core.inventory import free_bytes, holders, lent_bytes, users
 from cloudless.coordinator.volumes.core.snapshots import ready_snapshot, require_snapshots
 from cloudless.coordinator.volumes.core.standbys import is_last_resort
-from cloudless.coordinator.volumes.core.table import TABLE, TRANSFER_SCHEMA, VOLUMES_MAX, DeleteVolume
+from cloudless.coordinator.volumes.core.table import TABLE, VOLUMES_MAX, DeleteVolume
 from cloudless.core.model import NodeState, Severity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
@@ -200,6 +200,6 @@ def _needs_no_node(t: Transition, volume: PersistentVolume) -> bool:
 
 
 COMMANDS: Final = (
-    CommandType(PutVolume, put_volume, since=14, needs=lambda put: 14 if table.is_plain(put.spec) else TRANSFER_SCHEMA),
+    CommandType(PutVolume, put_volume, since=14),
     CommandType(DeleteVolume, delete_volume, since=14),
 )

@@ -8,8 +8,8 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.core.versions import level, schema_of_all
-from cloudless.coordinator.volumes.core.checks import CHECK_SCHEMA, is_damaged, running_check
+from cloudless.coordinator.core.versions import level
+from cloudless.coordinator.volumes.core.checks import is_damaged, running_check
 from cloudless.coordinator.volumes.core.schedules import policy_of
 from cloudless.coordinator.volumes.core.scrubs import takes_scrubs
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS, is_usable, latest_snapshot, stored_in
@@ -45,7 +45,7 @@ class BeginSnapshotCheck(Command):
 def plan_check(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Iterator[Command]:
     """Yields the command that begins a restore check, if one is due: after a repository's first snapshot, and then
     weekly. A damaged repository is not used again."""
-    if schema_of_all(state) < CHECK_SCHEMA or not policy_of(state, volume).schedule:
+    if not policy_of(state, volume).schedule:
         return
     latest = latest_snapshot(state, volume)
     if latest is None or checker_of(state, latest) != volume:

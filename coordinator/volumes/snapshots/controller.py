@@ -9,14 +9,13 @@ from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
-from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.volumes.core.inventory import volumes_on
 from cloudless.coordinator.volumes.core.protection import PROTECTION, protection_of
 from cloudless.coordinator.volumes.core.schedules import SCHEDULES, schedules_in
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS
 from cloudless.coordinator.volumes.core.standbys import is_standby
-from cloudless.coordinator.volumes.core.table import TABLE, TRANSFER_SCHEMA
+from cloudless.coordinator.volumes.core.table import TABLE
 from cloudless.coordinator.volumes.core.transfers import has_transfer
 from cloudless.coordinator.volumes.snapshots.copies.plan_standbys import plan_standbys
 from cloudless.coordinator.volumes.snapshots.copies.plan_transfers import plan_transfers
@@ -36,9 +35,7 @@ _PLANNERS = {_SNAPSHOTS: plan_snapshots, _STANDBYS: plan_standbys, _REPOSITORY: 
 
 
 def reconcile(state: State, subject: Subject, *, index: int, now_ms: int, clock_stability: ClockStability) -> Plan:
-    """Returns the planned commands and next deadline for a subject; none while the schema is too old."""
-    if schema_of_all(state) < TRANSFER_SCHEMA:
-        return Plan()
+    """Returns the planned commands and next deadline for a subject."""
     deadlines = Deadlines(now_ms, clock_stability)
     if subject[0] == _TRANSFERS:
         commands = tuple(plan_transfers(state, subject[1:], deadlines, index=index))

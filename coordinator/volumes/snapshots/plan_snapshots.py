@@ -5,10 +5,8 @@ from typing import Final
 
 from cloudless.aio.backoff import exponential_delay
 from cloudless.coordinator.core.commands import Command
-from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
-from cloudless.coordinator.core.versions import level
 from cloudless.coordinator.volumes.core.checks import check_of
 from cloudless.coordinator.volumes.core.inventory import is_available, volumes_on
 from cloudless.coordinator.volumes.core.protection import protection_of
@@ -121,7 +119,7 @@ def _scheduled(state: State, volume: PersistentVolume, deadlines: Deadlines) -> 
     due_ms = cron.next_due(schedule, until_ms) if 0 < until_ms <= now_ms + AHEAD_MS else now_ms
     if _needs_new_start(state, volume, now_ms) or _has_gone_back(state, volume, now_ms):
         due_ms = now_ms
-    if (failed := failed_schedule(state, volume)) is not None and level(state) >= REVISIONS_SCHEMA:
+    if (failed := failed_schedule(state, volume)) is not None:
         delay_ms = exponential_delay(failed.status.retries, first=_RETRY_MS, limit=_RETRY_MS_MAX)
         # From `until_ms` too: a retry that was skipped for a quota leaves no record.
         retry_ms = deadlines.since(max(failed.status.finished_at_ms, until_ms)) + delay_ms

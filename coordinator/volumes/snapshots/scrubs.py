@@ -225,10 +225,10 @@ def _store(t: Transition, copy: PersistentVolume, scrub: VolumeScrub) -> None:
     t.put(TABLE, replace(copy, status=replace(copy.status, scrub=scrub)))
 
 
-def bounded(report: DamageReport, *, schema: int) -> DamageReport:
+def bounded(report: DamageReport) -> DamageReport:
     """Returns the damage report with its lists and paths cut to their limits."""
     files = tuple(replace(file, path=file.path[-PATH_LENGTH_MAX:]) for file in report.files[:FILES_MAX])
-    lost = tuple(path[-PATH_LENGTH_MAX:] for path in report.missing_paths[:FILES_MAX] if schema >= MEND_SCHEMA)
+    lost = tuple(path[-PATH_LENGTH_MAX:] for path in report.missing_paths[:FILES_MAX])
     return DamageReport(
         report.id[:64], files, max(len(files), report.count), max(0, report.missing), max(0, report.uncertain), lost
     )

@@ -13,15 +13,13 @@ from cloudless.api.v1.convert import from_proto
 from cloudless.backups.repository.about import About, key_check
 from cloudless.coordinator.access.secrets import destinations
 from cloudless.coordinator.access.secrets.encryption import Envelope
-from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.versions import level, schema_of_all
 from cloudless.coordinator.rpc.access import AGENT
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.storage.buckets.sealing import internal_bucket
-from cloudless.coordinator.volumes.core.snapshots import READ_BACK_SCHEMA, REPOSITORIES
+from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES
 from cloudless.coordinator.volumes.core.standbys import is_standby, round_of
 from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask
 from cloudless.coordinator.volumes.snapshots import key_holders, results, scrubs
@@ -52,15 +50,11 @@ def report_entry(state: State, node_id: str, status: VolumeTaskStatus, *, now_ms
         root=status.root[:128],
         reason=status.reason[: results.LABEL_MAX],
         message=status.message[: results.MESSAGE_MAX],
-        restored_percent=max(0, min(status.restored_percent, 100)) if level(state) >= READ_BACK_SCHEMA else 0,
+        restored_percent=max(0, min(status.restored_percent, 100)),
         damaged_paths=tuple(path[-PATH_LENGTH_MAX:] for path in status.damaged_paths[:PATHS_MAX]),
+        damage=status.damage and scrubs.bounded(status.damage),
+        damaged_snapshots=status.damaged_snapshots[:_SNAPSHOTS_MAX],
     )
-    if level(state) >= REVISIONS_SCHEMA:
-        ids = status.damaged_snapshots[:_SNAPSHOTS_MAX]
-        damage = status.damage and scrubs.bounded(status.damage, schema=schema_of_all(state))
-        status = replace(status, damage=damage, damaged_snapshots=ids)
-    else:
-        status = replace(status, damage=None, repaired=0, damaged_snapshots=())
     if status.state is VolumeTaskState.RUNNING:
         scrub = assigned.task.scrub
         if assigned.task.prune or assigned.task.check or (scrub and not scrub.urgent):  # their records have no progress
@@ -91,7 +85,7 @@ class VolumeTasks:
         key_holders.require_trusted(state, current().caller.name, assigned)
         repository = state.table(VolumeRepository)[namespace, name]
         response = await opened(self._backend, repository, current().caller.name)
-        if passwords.is_watched(repository) and level(state) >= REVISIONS_SCHEMA:
+        if passwords.is_watched(repository):
             await self._compare_password(repository, key_check(response.repository_key), assigned)
         response.about = _about(state, assigned) if response.endpoint else ""
         return response

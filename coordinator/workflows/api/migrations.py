@@ -20,9 +20,5 @@ def to_current(
         )
     if target.uid == source.uid:
         return None
-    if not transaction.upgraded:
-        raise FailedPrecondition(
-            "not every coordinator can migrate runs", reason="UpgradeNotFinished", remedy="upgrade them first"
-        )
     jobs = transaction.compute(changed_jobs, source.spec, target.spec)
     return target, events.Migrate(graph_of(source), target.uid, target.generation, jobs, rerun, actor=actor)

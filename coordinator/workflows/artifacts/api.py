@@ -8,7 +8,6 @@ from cloudless.api.v1 import artifact_pb2 as pb
 from cloudless.batch.core.artifacts import NODE_GROUP_PREFIX, STEP_GROUP, Span
 from cloudless.coordinator.cluster import move
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.rpc.access import AGENT, MEMBER, in_namespace, namespace_or_default, operate
 from cloudless.coordinator.rpc.backend import Backend, required
 from cloudless.coordinator.rpc.call import current
@@ -20,7 +19,6 @@ from cloudless.coordinator.workflows.core.records import current_version
 from cloudless.coordinator.workflows.runs.engine import engine_of
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
-_SCHEMA: Final = 18
 _NAMES_MAX: Final = 100
 _ROUTE: Final = "/v1/workflows/{workflow}/artifacts"
 
@@ -124,9 +122,7 @@ class Artifacts:
         return step.scope, step.group
 
     def _checkpoint(self, replica_id: str) -> checkpoints.StepCheckpoint:
-        """Returns the checkpoint of the job step that the caller's replica runs. Needs every coordinator upgraded."""
-        if schema_of_all(self._backend.state) < _SCHEMA:  # an older coordinator would keep no copy, or keep it for good
-            raise FailedPrecondition("checkpoints need every coordinator upgraded", reason="UpgradeNotFinished")
+        """Returns the checkpoint of the job step that the caller's replica runs."""
         return checkpoints.of_replica(engine_of(self._backend), current().caller.name, replica_id)
 
     async def GetStepCheckpoint(

@@ -9,6 +9,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.core.records import EngineRecord, WorkflowVersion, record_name
 from cloudless.core.batch import explained
 from cloudless.core.model import Node, Replica, ReplicaPhase
+from cloudless.core.oldest_release import is_outdated
 
 KIND: Final = "batch-node"
 STRIKES_MAX: Final = 3
@@ -52,6 +53,8 @@ def why_closed(node: Node) -> str:
     stay."""
     if node.device.owner is not None and not node.device.owner.accepting:
         return f"its owner's terms pause it ({explained(node.device.owner.not_accepting_reason)})"
+    if is_outdated(node.device.agent_version):
+        return "its agent is outdated"
     return "it is cordoned" if node.cordoned or node.draining else ""
 
 

@@ -26,7 +26,6 @@ from cloudless.core.rules import defaults
 from cloudless.core.service import Service
 from cloudless.core.since import schema_used
 from cloudless.core.spec import Metadata
-from cloudless.core.spec_schema import has_newer_pattern
 from cloudless.errors import AlreadyExists, FailedPrecondition, InvalidArgument, PermissionDenied
 from cloudless.resources.workflow.bpmn.names import workflow_name
 from cloudless.resources.workflow.job_steps import all_steps
@@ -54,7 +53,6 @@ class WorkflowAdmission:
         _refuse_other_process(self._backend.state, put.metadata, spec)
         _refuse_newer_fields(self._backend.state, spec)
         if spec.bpmn is not None:
-            processes.refuse_newer_elements(self._backend.state, definition)
             warnings += tuple(processes.missing_secrets(self._backend, namespace, definition))
             warnings += tuple(await processes.shared_webhooks(self._backend, put.metadata, definition))
         await self._admit(put.metadata, spec)
@@ -130,10 +128,9 @@ def _refuse_other_process(state: State, metadata: Metadata, spec: WorkflowSpec) 
 def _refuse_newer_fields(state: State, spec: WorkflowSpec) -> None:
     """Raises FailedPrecondition if the spec has a field that a coordinator does not support. The command carries the
     spec as bytes, so the log's own check cannot see its fields."""
-    known = versions.schema_of_all(state)
-    if schema_used(spec, above=known) or (known < 18 and has_newer_pattern(spec.redact)):
+    if schema_used(spec, above=versions.schema_of_all(state)):
         raise FailedPrecondition(
-            "the workflow has a field that not every coordinator supports, such as `channel`",
+            "the workflow has a field that not every coordinator supports",
             reason="UpgradeNotFinished",
             remedy="upgrade them first",
         )

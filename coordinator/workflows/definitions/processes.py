@@ -4,8 +4,6 @@ from collections.abc import Iterator
 from typing import Final
 
 from cloudless.api.v1 import convert, workflow_pb2
-from cloudless.coordinator.core import versions
-from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.workflows.builtin.tasks import secret_value
 from cloudless.coordinator.workflows.runs.decoding import graph_of
@@ -17,32 +15,9 @@ from cloudless.errors import FailedPrecondition
 from cloudless.resources.workflow.bpmn.migration import secret_keys
 from cloudless.resources.workflow.model import WorkflowSpec
 from cloudless.workflow import connectors
-from cloudless.workflow.engine.model.graph import Definition, Executor, Node, Webhook
+from cloudless.workflow.engine.model.graph import Definition, Webhook
 
-_EVENTS_SCHEMA: Final = 17
 _KEYS_CHECKED_MAX: Final = 100
-
-
-def refuse_newer_elements(state: State, definition: Definition) -> None:
-    """Raises FailedPrecondition if a coordinator is too old for the process's elements, and would run it as if they
-    were not there."""
-    if versions.schema_of_all(state) >= _EVENTS_SCHEMA:
-        return
-    signals = any(start.wait.signal for start in definition.start_events)
-    if signals or definition.webhooks or any(map(_is_newer, definition.nodes)):
-        raise FailedPrecondition(
-            "not every coordinator supports event subprocesses, signals, escalations, compensation and connectors",
-            reason="UpgradeNotFinished",
-            remedy="upgrade them first",
-        )
-
-
-def _is_newer(node: Node) -> bool:
-    """Returns whether the step uses a signal, connector, escalation, compensation or event scope."""
-    signal = any(event is not None and event.signal for event in (node.wait, node.publish))
-    connector = node.work is not None and node.work.executor is Executor.BUILTIN and not node.hidden
-    throws = node.escalation is not None or node.compensates is not None
-    return signal or connector or throws or node.opens_scope or bool(node.caught_escalation or node.undone_by)
 
 
 def missing_secrets(backend: Backend, namespace: str, definition: Definition) -> Iterator[str]:

@@ -14,7 +14,6 @@ from cloudless.api.v1.convert import encode
 from cloudless.coordinator.access.core.quotas import limits
 from cloudless.coordinator.core.commands import PutWorkload
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.coordinator.workflows.jobs import jobs
 from cloudless.coordinator.workflows.jobs.plan import Annotate, Remove, loss
@@ -35,7 +34,6 @@ from cloudless.workflow.engine.model.run import Run, Token
 
 # An early job holds its node's capacity, and beside a longer step its head start is not worth that.
 WAIT_MS_MAX: Final = 20_000
-_SCHEMA: Final = 19  # an older leader would give the job its input
 _TOKENS_MAX: Final = 16  # a run with more, such as a fan-out, is too hard to predict
 _MARK: Final = step_jobs.EARLY_VARIABLE.encode()
 
@@ -71,7 +69,7 @@ def plan(
             yield Annotate(name, jobs.placement_hints(run, token)) if is_usable else Remove(name)
         elif job.spec.step.token <= run.header.last_id or not attempts or is_crowded or _is_overdue(job, now_ms):
             yield Remove(name)
-    if waiting or is_crowded or len(attempts) != 1 or schema_of_all(state) < _SCHEMA:
+    if waiting or is_crowded or len(attempts) != 1:
         return
     ((name, current),) = attempts.items()
     # Half the limit, so that a job which has waited in vain is not started again.

@@ -4,7 +4,6 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.workflows.jobs import survivors
 from cloudless.coordinator.workflows.jobs.jobs import name_of, placement_hints
 from cloudless.coordinator.workflows.runs.index import JOB, bucket_of
@@ -101,7 +100,6 @@ def _follow(state: State, live: tuple[Graph, Run], token: Token, job: WorkloadRe
         copies = survivors.copies(state, namespace, live[1], token) if token.survivors else [own] if own else []
         begun = list(filter(_has_begun, copies))
         stopped = bool(begun) and all(suspension.stops_clock(state, replica) for replica in begun)
-        stopped = stopped and schema_of_all(state) >= suspension.SCHEMA
         if token.pending and begun and (not stopped or own in begun):
             return SetClock(name, events.Begin(token.id, token.attempt))
         if token.deadline_ms if stopped else token.remaining_ms:

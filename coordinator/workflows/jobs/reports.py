@@ -7,12 +7,10 @@ from typing import Final
 from prometheus_client import Counter
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.workflows.jobs import bucket
 from cloudless.coordinator.workflows.jobs.results import StepResult, attempt_on, event_of, require_begun
 from cloudless.coordinator.workflows.jobs.state import RecordStepLogs, StepLog
 from cloudless.coordinator.workflows.runs.engine import RunEngine
-from cloudless.coordinator.workflows.runs.transaction import UPGRADED_SCHEMA
 from cloudless.coordinator.workloads.core.records import retries
 from cloudless.core.quick import replace
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
@@ -31,8 +29,6 @@ async def report(engine: RunEngine, node_id: str, result: StepResult) -> None:
     the job is gone."""
     replica, step = attempt_on(engine.store.snapshot.state, node_id, result.replica_id)
     require_begun(engine.store.snapshot.state, replica)
-    if schema_of_all(engine.store.snapshot.state) < UPGRADED_SCHEMA:
-        result = replace(result, output_stored=False)
     spec = engine.store.snapshot.state.spec_of(replica)
     result = replace(result, status=masked_status(replica.id, spec, result.status))
     event = event_of(replica, step, result)

@@ -1,9 +1,7 @@
 """Starts runs. Every cause goes through `start`."""
 
 from dataclasses import dataclass
-from typing import Final
 
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.workflows.core.records import WorkflowVersion, current_version
@@ -16,9 +14,6 @@ from cloudless.workflow.engine.model import events
 from cloudless.workflow.engine.model.run import Origin, Parent, Run
 from cloudless.workflow.engine.schedules import timetable
 from cloudless.workflow.engine.values import json_values
-
-_LOCAL_DATE_SCHEMA: Final = 17
-_LOGICAL_DATE_SCHEMA: Final = 18
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +43,7 @@ def start(transaction: Transaction, request: StartRequest) -> Run:
     require_cause(version, request.cause)
     transaction.admit(request.namespace, called=request.parent is not None)
     date_ms = transaction.now_ms if request.date_ms is None else request.date_ms
-    offset_ms, (logical_ms, interval_ms) = request.utc_offset_ms, _run_dates(transaction.state, version, request)
+    offset_ms, (logical_ms, interval_ms) = request.utc_offset_ms, _run_dates(version, request)
     origin = Origin(
         transaction.new_run_id(),
         transaction.new_uid(),
@@ -64,8 +59,8 @@ def start(transaction: Transaction, request: StartRequest) -> Run:
         parent=request.parent,
         traceparent=request.traceparent,
         at=request.at,
-        utc_offset_ms=_utc_offset_ms(transaction.state, version, date_ms) if offset_ms is None else offset_ms,
-        interval_ms=interval_ms or _interval_ms(transaction.state, version, date_ms),
+        utc_offset_ms=_utc_offset_ms(version, date_ms) if offset_ms is None else offset_ms,
+        interval_ms=interval_ms or _interval_ms(version, date_ms),
         logical_ms=logical_ms,
     )
     # Only the leader releases queued runs, so starts on different coordinators cannot exceed the limit together.
@@ -85,14 +80,14 @@ def require_cause(version: WorkflowVersion, cause: str) -> None:
         )
 
 
-def _run_dates(state: State, version: WorkflowVersion, request: StartRequest) -> timetable.RunDates:
+def _run_dates(version: WorkflowVersion, request: StartRequest) -> timetable.RunDates:
     """Returns a new run's logical date and interval: from the timetable, or from the user if the workflow has no
     schedule."""
     schedule, stated = (
         graph_of(version).definition.schedule,
         timetable.RunDates(request.logical_ms, request.interval_ms),
     )
-    if request.logical_ms or request.date_ms is None or versions.schema_of_all(state) < _LOGICAL_DATE_SCHEMA:
+    if request.logical_ms or request.date_ms is None:
         return stated
     if request.cause in ("manual", "task") and schedule is None:
         return timetable.RunDates(request.date_ms, ())
@@ -104,20 +99,18 @@ def _run_dates(state: State, version: WorkflowVersion, request: StartRequest) ->
     return timetable.RunDates(request.date_ms, interval_ms)
 
 
-def _utc_offset_ms(state: State, version: WorkflowVersion, date_ms: int) -> int:
-    """Returns the UTC offset of the schedule's time zone at that date. It is 0 during an upgrade: an older member would
-    drop the offset, and `run.date` would change in mid-run."""
+def _utc_offset_ms(version: WorkflowVersion, date_ms: int) -> int:
+    """Returns the UTC offset of the schedule's time zone at that date."""
     schedule = graph_of(version).definition.schedule
-    if schedule is None or versions.schema_of_all(state) < _LOCAL_DATE_SCHEMA:
+    if schedule is None:
         return 0
     return cron.utc_offset_ms(schedule.time_zone, date_ms)
 
 
-def _interval_ms(state: State, version: WorkflowVersion, date_ms: int) -> tuple[int, ...]:
-    """Returns the data interval of a schedule without a timetable. It is empty during an upgrade: an older member would
-    drop it."""
+def _interval_ms(version: WorkflowVersion, date_ms: int) -> tuple[int, ...]:
+    """Returns the data interval of a schedule without a timetable."""
     schedule = graph_of(version).definition.schedule
-    if schedule is None or schedule.timetable or versions.schema_of_all(state) < _LOCAL_DATE_SCHEMA:
+    if schedule is None or schedule.timetable:
         return ()
     return timetable.interval(schedule, date_ms)
 

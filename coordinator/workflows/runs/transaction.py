@@ -17,7 +17,6 @@ from typing import Final, cast
 from cloudless.coordinator.access.core.quotas.limits import runs_limit
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
-from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.workflows.core.records import EngineRecord, LiveRun, WorkflowVersion, live_run
 from cloudless.coordinator.workflows.runs import admission, summaries
 from cloudless.coordinator.workflows.runs.commands import (
@@ -44,7 +43,6 @@ from cloudless.workflow.engine.tokens.draft import Advanced
 from cloudless.workflow.engine.values import json_values
 
 GUARDS: Final = 4096
-UPGRADED_SCHEMA: Final = 17  # has independent items, large outputs and migration
 _ID_BLOCK: Final = 1000
 _OVERHEAD_BYTES: Final = 100  # of a change or a history record in an entry
 
@@ -130,10 +128,6 @@ class Transaction:
     def writes(self) -> bool:
         """Returns whether the transaction has changed a run or a record."""
         return bool(self.runs or self.written)
-
-    @property
-    def upgraded(self) -> bool:
-        return schema_of_all(self.state) >= UPGRADED_SCHEMA
 
     @property
     def full(self) -> bool:
@@ -233,9 +227,7 @@ class Transaction:
             raise Held(run_id)
         use = self._use(version.namespace)
         room_bytes, crowded = admission.growth_bytes(use), admission.is_crowded(use)
-        work = partial(
-            advance, graph_of(version), run, event, room_bytes=room_bytes, crowded=crowded, upgraded=self.upgraded
-        )
+        work = partial(advance, graph_of(version), run, event, room_bytes=room_bytes, crowded=crowded)
         key = () if self._memo is None else (run_id, version.uid, self._repeatable(event), run)
         advanced = self._computed(key, work, run_id)
         self.cost += advanced.cost

@@ -10,7 +10,6 @@ import structlog
 
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.coordinator.access.core.policy.images import image_name
-from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.fsm.apply.imports import ImportedImage
@@ -153,7 +152,7 @@ class ImageKeeper(LeaderLoop):
         willing = [
             candidate
             for candidate in eligible_nodes(state, Metadata("", namespace), defaults.spec_of(job))
-            if (image, candidate) not in self._tried_s and state.nodes[candidate].device.spec_schema >= REVISIONS_SCHEMA
+            if (image, candidate) not in self._tried_s
             if candidate not in usages or not (usages[candidate].metered or usages[candidate].pressure)
         ]
         busy = [node for name, node in self._fetching if name == image]

@@ -13,7 +13,7 @@ from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.errors import NotFound
-from cloudless.resources.autoscaler.model import OF_DEMAND, Autoscaler, AutoscalerSpec, AutoscalerStatus
+from cloudless.resources.autoscaler.model import Autoscaler, AutoscalerSpec, AutoscalerStatus
 
 
 @quick_frozen
@@ -70,13 +70,8 @@ def report_autoscaler(t: Transition, command: ReportAutoscaler) -> ApplyResult:
     return t.accepted("updated")
 
 
-def _schema_of(command: PutAutoscaler) -> int:
-    """Returns the log schema that the command needs: an older leader would take an unknown resource for memory."""
-    return 17 if any(metric.resource in OF_DEMAND for metric in command.spec.metrics) else 14
-
-
 COMMANDS: Final = (
-    CommandType(PutAutoscaler, _KIND.put, since=14, needs=_schema_of),
+    CommandType(PutAutoscaler, _KIND.put, since=14),
     CommandType(ReportAutoscaler, report_autoscaler, since=14),
     CommandType(DeleteAutoscaler, _KIND.delete, since=14),
 )

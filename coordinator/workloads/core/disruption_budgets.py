@@ -27,7 +27,8 @@ def budget_status(state: State, budget: DisruptionBudget) -> DisruptionBudgetSta
             continue
         covered = [replica for replica in state.replicas_of(namespace, name) if _covers(state, budget, replica)]
         if covered or selects(budget.spec.selector, replica_labels(record.metadata, record.spec)):
-            expected += wanted(state, record)
+            # Apply checks budgets, so the count must not depend on which agents this release calls outdated.
+            expected += wanted(state, record, with_outdated_nodes=True)
             healthy += [replica for replica in covered if _is_healthy(state, replica)]
     if budget.spec.min_available:
         required = amount_of(budget.spec.min_available, expected)

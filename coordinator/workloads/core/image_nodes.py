@@ -7,7 +7,7 @@ from cloudless.coordinator.access.core.policy.grants import grants_used
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.assignments import may_have_secrets
 from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes
-from cloudless.core.rules.image import DIGESTS_SCHEMA, pinnable_tags
+from cloudless.core.rules.image import pinnable_tags
 from cloudless.core.spec import Metadata, WorkloadSpec, WorkloadType
 from cloudless.resources.hostgrant.model import HostGrant
 
@@ -31,9 +31,7 @@ def resolvers(state: State, namespace: str, spec: WorkloadSpec, tag: str, *, amo
         lacks_secrets = bool(secrets) and not may_have_secrets(state, node_id, namespace=namespace, names=secrets)
         return lacks_secrets, node_id not in running, node_id
 
-    able = (
-        node_id for node_id in found if node_id in among and state.nodes[node_id].device.spec_schema >= DIGESTS_SCHEMA
-    )
+    able = (node_id for node_id in found if node_id in among)
     return sorted(able, key=rank)[:_RESOLVERS_MAX]
 
 

@@ -7,7 +7,6 @@ fleet, nodes are asked before a new workload is placed, because that binds its v
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import RecordPlatforms
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.demand import volume_demand
@@ -60,7 +59,7 @@ def is_unchecked(state: State, record: WorkloadRecord) -> bool:
         return False
     if any(replica.node_id for replica in state.replicas_of(record.metadata.namespace, record.metadata.name)):
         return False
-    return versions.schema_of_all(state) >= SCHEMA and len(nodes_to_ask(state, record)) > 1
+    return len(nodes_to_ask(state, record)) > 1
 
 
 def checks_with_secrets(state: State, record: WorkloadRecord, node_id: str) -> bool:
@@ -85,7 +84,7 @@ def correction(state: State, record: WorkloadRecord, placed: Iterable[Replica]) 
         replica for replica in placed if replica.status.containers and replica.status.phase is not ReplicaPhase.READY
     ]
     lacking = {replica.id: image for replica in waiting if (image := lacking_image(record.spec, replica))}
-    if not (known or lacking) or record.deleting or versions.schema_of_all(state) < SCHEMA:
+    if not (known or lacking) or record.deleting:
         return None
     missing = {
         **{_platform(state, replica): lacking[replica.id] for replica in placed if replica.id in lacking},

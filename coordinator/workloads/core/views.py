@@ -8,7 +8,7 @@ from cloudless.coordinator.workloads.core import preparation, run_views
 from cloudless.coordinator.workloads.core.records import resources, rollouts
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES, is_result
 from cloudless.coordinator.workloads.core.records.suspension import describe_frozen
-from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes, matching_nodes
+from cloudless.coordinator.workloads.core.scheduler.eligibility import accepting_nodes, eligible_nodes, matching_nodes
 from cloudless.coordinator.workloads.core.start_obstacles import missing_configuration
 from cloudless.coordinator.workloads.core.steady_replicas import SteadyIndex
 from cloudless.coordinator.workloads.core.stops import has_stopped
@@ -83,7 +83,7 @@ def node_reserved(state: State, node_id: str) -> ResourceAmounts:
     return state.reserved.get(node_id, resources.NOTHING)
 
 
-def wanted(state: State, record: WorkloadRecord) -> int:
+def wanted(state: State, record: WorkloadRecord, *, with_outdated_nodes: bool = False) -> int:
     """Returns the desired replica count: the spec's, or one per matching node that accepts work or has a replica."""
     if record.deleting or record.stopped_by:
         return 0
@@ -91,7 +91,8 @@ def wanted(state: State, record: WorkloadRecord) -> int:
         namespace, name = record.metadata.namespace, record.metadata.name
         matching = set(matching_nodes(state, record.metadata, record.spec))
         present = {r.node_id for r in state.replicas_of(namespace, name) if not r.stopping and r.node_id in matching}
-        return len(present.union(eligible_nodes(state, record.metadata, record.spec)))
+        open_nodes = accepting_nodes if with_outdated_nodes else eligible_nodes
+        return len(present.union(open_nodes(state, record.metadata, record.spec)))
     return record.spec.replicas
 
 

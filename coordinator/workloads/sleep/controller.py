@@ -13,7 +13,6 @@ from typing import Final, Protocol
 import structlog
 
 from cloudless.api.v1.sleep_pb2 import IdleOpen
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import ChangeSleep
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.core.endpoints import Selection
@@ -22,7 +21,7 @@ from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.workloads.core.waking import wake_up
 from cloudless.coordinator.workloads.sleep import groups
 from cloudless.coordinator.workloads.sleep.groups import Group
-from cloudless.core.sleep import DORMANT, SLEEP_SCHEMA, WAKE_TIMEOUT_S, SleepPhase
+from cloudless.core.sleep import DORMANT, WAKE_TIMEOUT_S, SleepPhase
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.errors import CloudlessError
 
@@ -82,7 +81,7 @@ class SleepLoop(LeaderLoop):
         state, index = self._store.snapshot.state, self._store.snapshot.index
         if index != self._index:
             self._groups, self._index = groups.groups_of(state, self._selection), index
-        if not self._groups or versions.schema_of_all(state) < SLEEP_SCHEMA:
+        if not self._groups:
             return
         self._progress = {group.key: self._progress.get(group.key) or _Progress() for group in self._groups}
         for command in [self._decide(state, index, group, term) for group in self._groups]:

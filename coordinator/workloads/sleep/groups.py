@@ -15,8 +15,9 @@ from cloudless.coordinator.workloads.core.start_obstacles import missing_configu
 from cloudless.coordinator.workloads.core.views import workload_status
 from cloudless.coordinator.workloads.core.waking import phase_of
 from cloudless.core.model import NodeState, Replica, WorkloadPhase, WorkloadRecord
+from cloudless.core.oldest_release import is_outdated
 from cloudless.core.service import Service
-from cloudless.core.sleep import DORMANT, SLEEP, SLEEP_AFTER, SLEEP_SCHEMA, SleepPhase, parse_after_ms
+from cloudless.core.sleep import DORMANT, SLEEP, SLEEP_AFTER, SleepPhase, parse_after_ms
 from cloudless.core.spec import Protocol, WorkloadType
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
 from cloudless.resources.app.model import App
@@ -109,7 +110,7 @@ class _Surroundings:
             for need in state.workloads[key].spec.depends_on:
                 self._dependents[key[0], need.workload].append(key)
         ready = (node for node in state.nodes.values() if node.state is NodeState.READY)
-        self._old_node = min((node.id for node in ready if node.device.spec_schema < SLEEP_SCHEMA), default="")
+        self._old_node = min((node.id for node in ready if is_outdated(node.device.agent_version)), default="")
 
     def services_of(self, keys: Sequence[WorkloadKey]) -> tuple[Service, ...]:
         by_name = {service.metadata.name: service for key in keys for service in self._services[key]}
@@ -119,7 +120,7 @@ class _Surroundings:
         """Yields each reason why these workloads may not go to sleep."""
         state = self._state
         if self._old_node:
-            yield f"the agent of node {self._old_node} cannot hold connections; upgrade it"
+            yield f"the agent of node {self._old_node} is outdated, so it could not wake there; upgrade it"
         app = state.table(App).get((keys[0][0], app_name))
         if app is not None and app.update is not None and app.update.running is not None:
             yield "its app is being updated"

@@ -16,7 +16,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats
-from cloudless.errors import CloudlessError, Conflict, FailedPrecondition, PermissionDenied
+from cloudless.errors import CloudlessError, Conflict, PermissionDenied
 
 
 @command("key")
@@ -39,10 +39,6 @@ def key(
     cloudlessctl backup key --replace
     """
     status = _status(app)
-    if not status.HasField("recovery_key_id"):
-        raise FailedPrecondition(
-            "not every coordinator supports a recovery key", reason="UpgradeNotFinished", remedy="upgrade them first"
-        )
     if status.recovery_key_id and not replace:
         where = f"it is in {status.recovery_key_file} on {status.coordinator_id}; " if status.recovery_key_file else ""
         raise Conflict(

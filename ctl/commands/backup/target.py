@@ -194,7 +194,7 @@ def _read_back(app: App) -> None:
     """Has the coordinator read the target's bucket back now, and prints a note if it refuses."""
     try:
         rpc.ReadBackOffsiteTarget(app.client, pb.ReadBackOffsiteTargetRequest(), timeout_ms=_TEST_MS)
-    except (PermissionDenied, FailedPrecondition) as error:  # a viewer, or an older coordinator
+    except (PermissionDenied, FailedPrecondition) as error:  # such as for a viewer
         app.note(f"note: the bucket was not read back now, so a recent loss may not show: {error.message}")
 
 

@@ -8,8 +8,6 @@ from typing import TYPE_CHECKING, Any, Final
 from cloudless.api import rpc
 from cloudless.api.v1 import snapshot_import_pb2 as pb
 from cloudless.api.v1 import spec_pb2, volume_pb2, volumesnapshot_pb2
-from cloudless.core.secret import OPAQUE
-from cloudless.core.spec import Metadata
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -23,7 +21,6 @@ from cloudless.ctl.resources.volume.transfer import is_running
 from cloudless.ctl.resources.volumesnapshot.resource import STUB as SNAPSHOTS
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound, Unavailable
-from cloudless.resources.secret.manifest import SecretManifest
 from cloudless.resources.volume.thin import size_for
 
 if TYPE_CHECKING:
@@ -158,9 +155,7 @@ class VolumeRestore:
         app, data = self.app, credentials(self.at)
         metadata = spec_pb2.Metadata(name=self.record, namespace=app.namespace)
         request = pb.ImportVolumeSnapshotRequest(metadata=metadata, snapshot=external, credentials=data)
-        if not rpc.ImportVolumeSnapshot(app.client, request).has_credentials:
-            app.note(f"warning: a coordinator is of an earlier release, so secret/{self.record} has the keys meanwhile")
-            SECRETS.put(app, SecretManifest("the command", 0, Metadata(self.record, app.namespace), OPAQUE, data))
+        rpc.ImportVolumeSnapshot(app.client, request)
 
     def _create(self, pending: Any | None, node: str, *, size_bytes: int, needed_bytes: int) -> None:
         """Creates the volume from the snapshot, on a node at once, so that the command can wait for the data and then

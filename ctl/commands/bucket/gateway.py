@@ -85,12 +85,7 @@ def _ingress_endpoint(app: App, bucket: str) -> str:
     from cloudless.ctl.resources.ingress.resource import STUB
     from cloudless.resources.ingress.buckets import SITE
 
-    try:
-        ingresses = STUB.items(app, Query(app.namespace))[0]
-    except FailedPrecondition as error:
-        if error.reason != "UpgradeNotFinished":
-            raise
-        return ""  # an older coordinator does not know the method
+    ingresses = STUB.items(app, Query(app.namespace))[0]
     urls = [
         f"https://{rule.host}:{address.rpartition(':')[2]}".removesuffix(":443")
         for ingress in ingresses

@@ -12,7 +12,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.commands.compose.project import Project, Service
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.resources.replica.calls import list_replicas
-from cloudless.errors import DeadlineExceeded, FailedPrecondition, InvalidArgument
+from cloudless.errors import DeadlineExceeded
 from cloudless.wording import listed
 
 _POLL_S: Final = 0.2
@@ -43,14 +43,7 @@ def stop(app: App, guests: Sequence[Service], *, grace_ms: int, timeout_ms: int)
     request = control_pb2.StopWorkloadsRequest(
         namespace=app.namespace, containers=containers(guests), grace_ms=grace_ms
     )
-    try:
-        rpc.StopWorkloads(app.client, request)
-    except InvalidArgument as error:
-        if error.reason == "BadContainer":
-            raise
-        what = f"the coordinator runs an earlier release, which cannot stop {guests[0].name} alone"
-        remedy = "upgrade it, or also name the service whose network it uses"
-        raise FailedPrecondition(what, reason="FeatureMissing", remedy=remedy) from None
+    rpc.StopWorkloads(app.client, request)
     end_ms = app.clock.monotonic_ms() + timeout_ms
     with Progress(app) as progress:
         while pending := listed([guest.name for guest in guests if not _has_stopped(app, guest)]):

@@ -217,7 +217,7 @@ def _stopped_for_restart(app: App, project: Project, services: Sequence[Service]
         try:
             _stop_guests(app, alone, grace_ms)
         except FailedPrecondition as error:
-            if error.reason not in ("FeatureMissing", "UpgradeNotFinished"):
+            if error.reason != "FeatureMissing":
                 raise
             return []
     return [guest.name for guest in alone]

@@ -32,7 +32,7 @@ from cloudless.wording import listed
 if TYPE_CHECKING:
     from cloudless.manifest import Parsed
 
-# Annotation, until `apply` writes the volume's own manifest: a copy to a node of an earlier release is under way.
+# An annotation that release 0.4 left on a volume whose upload was interrupted.
 _UPLOADING: Final = "compose.cloudless.dev/uploading"
 _NAMED_MAX: Final = 100
 
@@ -170,11 +170,8 @@ class _Uploads:
                 state = None
         else:
             target.ready()
-            if (state := target.state()) is not None:
-                is_empty = not state.has_files
-            else:
-                is_empty = transfer.is_empty(self._app, upload.namespace, upload.volume)
-            if (is_empty or _UPLOADING in volume.metadata.annotations) and not (state and state.importing):
+            state = importer.state_of(target)
+            if (not state.has_files or _UPLOADING in volume.metadata.annotations) and not state.importing:
                 return True
         if state is not None and state.importing and not state.has_files:
             self._unfinished.add(upload.volume)
@@ -247,22 +244,8 @@ class _Uploads:
         target = self._target(upload)
         volume = self._place(upload, holds=True, size_bytes=source.size_bytes)
         self._app.note(f"importing {source.name} into volume/{upload.volume} on node/{volume.status.node_id}")
-        if source.size_bytes and target.repeated(target.state) is None:
-            self._copy_to_earlier_release(upload, volume)
-            return
         work = importer.Import(target, source, may_replace=_UPLOADING in volume.metadata.annotations)
         self._app.note(work.summary(work.run()))
-
-    def _copy_to_earlier_release(self, upload: VolumeUpload, volume: volume_pb2.PersistentVolume) -> None:
-        """Marks the volume as uploading and fills it as `cp` does, for a release without imports."""
-        volume.metadata.annotations[_UPLOADING] = "true"
-        self._target(upload).put(volume, size_bytes=volume.spec.size_bytes)
-        source = f"{upload.directory}/." if upload.directory.is_dir() else str(upload.directory)
-        place = (f"volume/{upload.volume}", "/")
-        if transfer.upload(self._app, source, place, keep_owners=True, namespace=upload.namespace):
-            what = f"{upload.at}: some files of {upload.directory} were not copied"
-            remedy = "correct or remove them, and apply again; no workload was applied"
-            raise FailedPrecondition(what, reason="UploadIncomplete", remedy=remedy)
 
     def send_changes(self, upload: VolumeUpload) -> None:
         """Sends a directory's changes to its volume, after a snapshot if files would be lost, and restarts its users.
@@ -285,11 +268,8 @@ class _Uploads:
             self._app.note(f"warning: {error.message}; the files of {upload.directory} arrive without {missed}")
             return
         if state is None:
-            if not upload.is_small and (is_new or _UPLOADING in volume.metadata.annotations):
-                self._copy_to_earlier_release(upload, volume)
-            elif not upload.is_small:
-                what = f"node/{volume.status.node_id} or the coordinator runs an earlier release"
-                self._app.note(f"warning: {what}, so changes of {upload.directory} are not copied; upgrade it")
+            if not upload.is_small:
+                raise importer.outdated(target)
             return
         plan = mirror.plan(
             target, listing, upload.directory, deletes=upload.holds is Holds.SETTINGS, asks_git=upload.is_mirrored

@@ -152,7 +152,7 @@ def receive(app: App, path: str, to: str, call: Callable[[Callable[[bytes], Any]
 def query(app: App, start: Any) -> Any | None:
     """Sends a copy request that transfers no archive, and returns the node's report. Raises CloudlessError.
 
-    Returns None if the node, or the coordinator, is too old to know the request and downloads `start.path` instead.
+    Returns None if the node's agent is too old to know the request and downloads `start.path` instead.
     """
     try:
         with contextlib.closing(_answers(app, start)) as messages:
@@ -163,18 +163,6 @@ def query(app: App, start: Any) -> Any | None:
         if error.reason != "PathNotFound":
             raise
         return None
-    raise Unavailable("the copy ended without a result", reason="CopyInterrupted")
-
-
-def is_empty(app: App, namespace: str, volume: str) -> bool:
-    """Returns whether a volume has no entry at all, reading only the start of its archive. Raises CloudlessError."""
-    start = control_pb2.CopyStart(namespace=namespace, volume=volume, path="/", contents=True)
-    with contextlib.closing(_answers(app, start)) as messages:
-        for message in messages:
-            if message.data.strip(b"\0") or message.report.left_out_count:
-                return False
-            if message.HasField("report"):
-                return True
     raise Unavailable("the copy ended without a result", reason="CopyInterrupted")
 
 

@@ -20,8 +20,8 @@ from cloudless.ctl.commands.doctor.findings import findings_of
 from cloudless.ctl.commands.version import skew
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import span
-from cloudless.ctl.resources.problem.facts import is_expected, read_facts
-from cloudless.errors import CloudlessError, DeadlineExceeded
+from cloudless.ctl.resources.problem.facts import read_facts
+from cloudless.errors import CloudlessError, DeadlineExceeded, PermissionDenied
 from cloudless.findings import OK, PROBLEM, WARNING, Diagnosis, exit_code, in_words
 from cloudless.identity.credentials import NEW_FOR_A_PERSON
 from cloudless.problems import coordinator_checks
@@ -141,9 +141,9 @@ def _fabric(app: App, statuses: list[control_pb2.GetStatusResponse]) -> list[Dia
     failures = [
         Diagnosis(PROBLEM if what == "nodes" else WARNING, what, f"cannot be listed: {error.message}", error.remedy)
         for what, error in unread.items()
-        if not is_expected(error)
+        if not isinstance(error, PermissionDenied)
     ]
-    if (error := unread.get("nodes")) is not None and is_expected(error):
+    if isinstance(error := unread.get("nodes"), PermissionDenied):
         # Having a role in only some namespaces is not an error, but the report is incomplete.
         failures.append(Diagnosis(WARNING, "nodes", f"not checked: {error.message}", error.remedy))
     settings = shared_settings.compare(statuses, [view.node for view in facts.nodes or ()])

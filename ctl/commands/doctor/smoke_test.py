@@ -15,6 +15,7 @@ from typing import Any, Final
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, problem_pb2
 from cloudless.batch.core import batch_names
+from cloudless.core.oldest_release import is_outdated
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.doctor import from_outside
 from cloudless.ctl.output.formats import field_word
@@ -88,10 +89,12 @@ def _obstacle(node: Any) -> Diagnosis | None:
         why = f"it is {state}"
     elif node.cordoned or node.draining:
         why = "it is cordoned"
+    elif is_outdated(device.agent_version):
+        why = "its agent is outdated"
     elif device.owner.not_accepting_reason or device.owner.namespaces:
         why = f"its owner's terms exclude it ({device.owner.not_accepting_reason or 'namespaces'})"
     elif (image := features.get(batch_names.IMAGE_FEATURE)) is None or not image.available:
-        why = (image and image.detail) or "it runs no containers, or its agent is too old for the check"
+        why = (image and image.detail) or "it runs no containers"
     else:
         return None
     return Diagnosis(WARNING, "container", f"not tried on {node.id}: {why}")

@@ -10,7 +10,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.commands.logs.steps import Source, StepLogs
 from cloudless.ctl.output import table
 from cloudless.ctl.resources.run import calls
-from cloudless.errors import FailedPrecondition, NotFound
+from cloudless.errors import NotFound
 from cloudless.wording import span
 
 _LISTED_MAX: Final = 1000
@@ -26,9 +26,6 @@ def show(app: App, batch: str, text: str, *, follow: bool, tail: int, as_json: b
     running = survey.running
     if not running:
         _require_batch(app, batch)
-        if not text and any(node.items for node in survey.nodes):
-            what = "the coordinators are too old to list the running items of a batch"
-            raise FailedPrecondition(what, reason="FeatureMissing", remedy="see `cloudlessctl upgrade --help`")
     if as_json:
         items = [{"input": entry.input, "node": entry.node, "seconds": entry.running_ms / 1000} for entry in running]
         app.print(json.dumps({"batch": batch, "running": items}, indent=2))

@@ -24,7 +24,7 @@ def has_archive(app: App) -> bool:
     """Returns whether the log archive has a bucket, even if it is disabled; False on any API error."""
     try:
         return bool(rpc.GetLogArchive(app.client, pb.GetLogArchiveRequest()).archive.bucket)
-    except CloudlessError:  # an older coordinator has none, and the next call reports any other cause
+    except CloudlessError:  # the next call reports the cause
         return False
 
 

@@ -36,6 +36,7 @@ from cloudless.ctl.commands.machine.installation import Installation
 from cloudless.ctl.commands.machine.survey import survey
 from cloudless.ctl.commands.machine.trust import trust
 from cloudless.ctl.commands.token import Labels, NewIdentity, Region, Zone
+from cloudless.ctl.commands.upgrade.path import refuse_skipped_release
 from cloudless.ctl.output import formats
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
 from cloudless.release import metadata
@@ -262,6 +263,7 @@ def add(
         raise usage("--region, --zone, --label and --dedicated are for a node", "add the node with a second command")
     pairs(labels, "--label")
     views = roles.members(app)
+    refuse_skipped_release(app, release)
     with _opened(app, host, release, downgrade=downgrade, replace_key=replace_key) as target:
         if new_identity:
             identity.renew(app, target, name)
@@ -337,6 +339,7 @@ def move(
     cloudlessctl machine move pi@192.168.1.10
     cloudlessctl machine move me@vps.example.org --console
     """
+    refuse_skipped_release(app, release)
     with _opened(app, host, release, downgrade=False, replace_key=False) as target:
         _refuse_foreign(app, target)
         try:

@@ -31,7 +31,7 @@ def warn(app: App, device: str, labels: Sequence[str]) -> bool:
     except CloudlessError as error:
         if error.retryable:
             raise
-        return False  # a coordinator of an earlier release
+        return False  # such as a user who may not list them
     if warning := ports_warning(exposures, device):
         app.note(f"warning: {table.safe(warning)}\nhint: {_REMEDY}")
     return bool(warning)

@@ -136,7 +136,7 @@ class Removal:
 
     def _standbys(self) -> dict[str, bool]:
         """Returns the volumes with a standby on the node, and whether that may be their last copy."""
-        listed = volumes.VOLUME.items(self._app, Query(all_namespaces=True))[0] if self.node.device.spec_schema else []
+        listed = volumes.VOLUME.items(self._app, Query(all_namespaces=True))[0]
         away = unready_nodes(self._app, {volume.status.node_id for volume in listed})
         served = {
             (volume.metadata.namespace, volume.metadata.name)

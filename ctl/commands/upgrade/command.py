@@ -13,6 +13,7 @@ from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.upgrade import report
+from cloudless.ctl.commands.upgrade.path import refuse_skipped_release
 from cloudless.ctl.commands.upgrade.upload import checked, require_key, upload
 from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.release import building, metadata
@@ -64,6 +65,8 @@ def upgrade(
     if status:
         found = _last(app)
     else:
+        if not retry:
+            refuse_skipped_release(app, directory)
         directory = directory or (None if retry else _build(app))
         found = _start(app, directory, skip or [], yes=yes, dry_run=dry_run, format=format)
         if found is None:

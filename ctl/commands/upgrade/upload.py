@@ -106,13 +106,7 @@ def restore_lost(app: App) -> None:
 
 
 def _listed(app: App) -> pb.ListReleasesResponse:
-    """Fetches the stored releases; a coordinator of an earlier version yields an empty list."""
-    try:
-        return rpc.ListReleases(app.client, pb.ListReleasesRequest())
-    except CloudlessError as error:
-        if error.reason == "UpgradeNotFinished":  # coordinators of an earlier version
-            return pb.ListReleasesResponse()
-        raise
+    return rpc.ListReleases(app.client, pb.ListReleasesRequest())
 
 
 def require_key(app: App) -> None:

@@ -31,14 +31,15 @@ def step(target: Target, action: pb.ImportAction, **fields: Any) -> None:
 
 
 def state_of(target: Target) -> Any:
-    """Returns the volume's import state. Raises FailedPrecondition if its node or the coordinator cannot import."""
+    """Returns the volume's import state. Raises FailedPrecondition if its node cannot import."""
     if (state := target.repeated(target.state)) is None:
-        raise FailedPrecondition(
-            f"the node of volume/{target.name} or the coordinator runs an earlier release, which cannot import",
-            reason="FeatureMissing",
-            remedy=f"upgrade it, or use `cloudlessctl cp - volume/{target.name}:/ < ARCHIVE.tar`",
-        )
+        raise outdated(target)
     return state
+
+
+def outdated(target: Target) -> FailedPrecondition:
+    what = f"the agent on the node of volume/{target.name} is outdated, and cannot import"
+    return FailedPrecondition(what, reason="FeatureMissing", remedy="run `cloudlessctl upgrade`")
 
 
 @dataclass(eq=False)

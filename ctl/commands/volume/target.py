@@ -117,7 +117,7 @@ class Target:
         return control_pb2.CopyStart(namespace=self.namespace, volume=self.name, path="/", contents=True, **fields)
 
     def state(self) -> Any | None:
-        """Returns the volume's `ImportState`, or None if the node or the coordinator runs a release without imports."""
+        """Returns the volume's `ImportState`, or None if its node's agent is too old for imports."""
         report = transfer.query(self.app, self.start(import_step={}))
         return report.import_state if report is not None and report.HasField("import_state") else None
 

@@ -4,17 +4,13 @@ from cloudless.api import rpc
 from cloudless.api.v1 import exposure_pb2 as pb
 from cloudless.ctl.app import App
 from cloudless.ctl.output.table import safe
-from cloudless.errors import FailedPrecondition
 
 _SHOWN_MAX = 50
 
 
 def ways_in(app: App, namespace: str, name: str) -> list[pb.Exposure]:
-    """Returns the app's exposures, such as routes and ports; none if the coordinator is too old to list them."""
-    try:
-        return list(rpc.ListExposures(app.client, pb.ListExposuresRequest(namespace=namespace, app=name)).exposures)
-    except FailedPrecondition:  # a coordinator of an earlier release
-        return []
+    """Returns the app's exposures, such as routes and ports."""
+    return list(rpc.ListExposures(app.client, pb.ListExposuresRequest(namespace=namespace, app=name)).exposures)
 
 
 def _line(way: pb.Exposure, *, with_outage: bool) -> str:

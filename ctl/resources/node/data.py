@@ -50,7 +50,7 @@ def volumes_on(app: App, node: types_pb2.Node) -> list[HeldVolume]:
     """Returns the volumes that are bound to the node, without shares that any node can mount."""
     found = [
         volume
-        for volume in _all(app, volumes.VOLUME, node)
+        for volume in _all(app, volumes.VOLUME)
         if volume.status.node_id == node.id and volumes.phase(volume) != "Lost" and not volume.status.copy_of
         if volume.spec.node or not volume.spec.HasField("share")
     ]
@@ -93,7 +93,7 @@ def volume_rows(held: Sequence[HeldVolume]) -> list[str]:
 
 def budget_holds(app: App, node: types_pb2.Node) -> list[str]:
     """Returns a sentence for each disruption budget that keeps replicas on the draining node."""
-    holding = [budget for budget in _all(app, DISRUPTIONBUDGET, node) if budget.status.held]
+    holding = [budget for budget in _all(app, DISRUPTIONBUDGET) if budget.status.held]
     here = {replica.id for replica in list_replicas(app, node=node.id)} if holding else set()
     return [
         f"disruption budget {budget.metadata.namespace}/{budget.metadata.name} holds {', '.join(held)}: "
@@ -113,7 +113,5 @@ def erased_with_replicas(app: App, node: str) -> list[control_pb2.DataAtStake]:
     return [item for item in data if item.effect == "erased" and item.node_id == node and item.name]
 
 
-def _all(app: App, resource: Resource, node: types_pb2.Node) -> list[Any]:
-    """Lists a kind's resources in all namespaces. Returns none unless the node was recorded with the newer schema: the
-    coordinators may not know the kind yet."""
-    return resource.items(app, Query(all_namespaces=True))[0] if node.device.spec_schema else []
+def _all(app: App, resource: Resource) -> list[Any]:
+    return resource.items(app, Query(all_namespaces=True))[0]

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
 from cloudless.core import batch
+from cloudless.core.oldest_release import is_outdated
 from cloudless.core.syntax.hours import DAYS
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age
@@ -25,8 +26,8 @@ def accepts(device: types_pb2.DeviceInfo) -> bool:
 
 
 def node_status(node: types_pb2.Node) -> str:
-    """Formats a node's state: `Ready`, `Ready,Cordoned`, `Unreachable,Draining`, or `Ready,NotAccepting` if its owner
-    refuses work now."""
+    """Formats a node's state: `Ready`, `Ready,Cordoned`, `Unreachable,Draining`, `Ready,NotAccepting` if its owner
+    refuses work now, or `Ready,Outdated` if its agent must be upgraded before it gets work."""
     words = [field_word(node, "state")]
     if node.draining:
         words.append("Draining")
@@ -34,6 +35,8 @@ def node_status(node: types_pb2.Node) -> str:
         words.append("Cordoned")
     if not accepts(node.device):
         words.append("NotAccepting")
+    if is_outdated(node.device.agent_version):
+        words.append("Outdated")
     return ",".join(words)
 
 

@@ -19,7 +19,7 @@ from cloudless.errors import DeadlineExceeded
 from cloudless.resources.volume.transfer import FAILURES_MAX
 
 _POLL_S: Final = 0.5
-_BEGIN_MS: Final = 60_000  # if no move starts in this time, the coordinators are assumed to be too old to move volumes
+_BEGIN_MS: Final = 60_000  # if no move starts in this time, the command stops waiting
 
 Key = tuple[str, str]
 
@@ -75,7 +75,7 @@ class VolumeMoves:
                 ]
                 begin_by_ms = None if doing else begin_by_ms
                 if waiting and begin_by_ms is not None and app.clock.monotonic_ms() >= begin_by_ms:
-                    app.note("warning: no volume has started to move; are all coordinators upgraded?")
+                    app.note("warning: no volume has started to move; `cloudlessctl describe volume` says why")
                     break
                 if waiting and app.clock.monotonic_ms() >= end_ms:
                     raise DeadlineExceeded(

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 from cloudless.api import rpc
 from cloudless.api.methods import Unary
 from cloudless.ctl.app import App
-from cloudless.errors import CloudlessError, PermissionDenied
+from cloudless.errors import CloudlessError
 from cloudless.problems.model import SOURCES, Facts, Source
 
 if TYPE_CHECKING:
@@ -29,12 +29,6 @@ def read_facts(
             if error.retryable:
                 break  # each of the others would wait as long
     return Facts(app.clock.now_ms(), coordinators, **found), unread
-
-
-def is_expected(error: CloudlessError) -> bool:
-    """Returns whether the error means that the user may not read that list, or the coordinator is too old to have
-    it."""
-    return isinstance(error, PermissionDenied) or error.reason == "UpgradeNotFinished"
 
 
 def _read(app: App, source: Source, namespace: str | None) -> Any:

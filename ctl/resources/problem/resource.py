@@ -3,44 +3,21 @@
 from typing import Final
 
 from cloudless.api import rpc
-from cloudless.api.v1 import control_pb2, problem_pb2
+from cloudless.api.v1 import problem_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import plain
 from cloudless.ctl.resources import kinds
 from cloudless.ctl.resources.describe import fields
-from cloudless.ctl.resources.problem.facts import is_expected, read_facts
 from cloudless.ctl.resources.resource import Column, Query, Resource, by_prefix
-from cloudless.errors import FailedPrecondition
-from cloudless.problems.find import find_problems
-from cloudless.problems.messages import to_message
 
 
 def _list(app: App, query: Query) -> tuple[list[problem_pb2.Problem], int]:
-    """Returns the problems and revision 0, finding them locally during an unfinished upgrade."""
+    """Returns the problems and revision 0."""
     request = problem_pb2.ListProblemsRequest(namespace=query.namespace, all_namespaces=query.all_namespaces)
-    try:
-        answer = rpc.ListProblems(app.client, request)
-    except FailedPrecondition as error:
-        if error.reason != "UpgradeNotFinished":
-            raise
-        return _found_here(app, None if query.all_namespaces else query.namespace), 0
+    answer = rpc.ListProblems(app.client, request)
     if answer.omitted:
         app.note(f"warning: {answer.omitted} more problems are not shown")
     return list(answer.problems), 0
-
-
-def _found_here(app: App, namespace: str | None) -> list[problem_pb2.Problem]:
-    """Finds the problems in the client, for coordinators that are too old to list them."""
-    status = rpc.GetStatus(app.client, control_pb2.GetStatusRequest(omit_state_hash=True))
-    facts, unread = read_facts(app, [status], namespace)
-    for error in unread.values():
-        if not is_expected(error):
-            raise error
-    return [
-        to_message(problem)
-        for problem in find_problems(facts)
-        if namespace is None or problem.namespace in ("", namespace)
-    ]
 
 
 def _get(app: App, name: str) -> object:

@@ -35,7 +35,7 @@ def described(app: App, namespace: str, *, replica_id: str = "", workload: str =
     except PermissionDenied:
         yield pair("Last lines", "they need the role operator")
         return
-    except CloudlessError:  # such as an older coordinator; the rest of the description is still useful
+    except CloudlessError:  # the rest of the description is still useful
         return
     for item in found:
         if item.replica_id == found[0].replica_id:

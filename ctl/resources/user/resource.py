@@ -11,7 +11,6 @@ from cloudless.ctl.output.times import age
 from cloudless.ctl.resources import kinds
 from cloudless.ctl.resources.describe import fields
 from cloudless.ctl.resources.resource import Column, Query, Resource, by_prefix
-from cloudless.errors import CloudlessError
 
 if TYPE_CHECKING:
     from cloudless.api.v1 import types_pb2
@@ -27,19 +26,7 @@ def roles(bindings: Sequence[types_pb2.RoleBinding]) -> str:
 
 
 def _list_users(app: App, _query: Query) -> tuple[list[people_pb2.Person], int]:
-    """Lists all users with revision 0, and falls back to the older RPC during an upgrade."""
-    try:
-        return list(rpc.ListPeople(app.client, people_pb2.ListPeopleRequest()).people), 0
-    except CloudlessError as error:
-        if not is_older_coordinator(error):
-            raise
-    users = rpc.ListUsers(app.client, control_pb2.ListUsersRequest()).users
-    return [people_pb2.Person.FromString(user.SerializeToString()) for user in users], 0
-
-
-def is_older_coordinator(error: CloudlessError) -> bool:
-    """Returns whether the error's reason is UpgradeNotFinished."""
-    return error.reason == "UpgradeNotFinished"
+    return list(rpc.ListPeople(app.client, people_pb2.ListPeopleRequest()).people), 0
 
 
 def _get_user(app: App, name: str) -> object:

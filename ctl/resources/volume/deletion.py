@@ -61,7 +61,7 @@ def plan(
         except CloudlessError:
             if with_volumes or (named and by_selector):
                 raise
-            continue  # only a note depends on it, and an older coordinator has no volumes
+            continue  # only a note depends on it
         going = [workload for workload in going if (namespace, workload.metadata.name) in workloads]
         for volume in (candidate for candidate in present if not candidate.deleting):
             name = volume.metadata.name

@@ -93,7 +93,7 @@ def describe_snapshots(app: App, volume: volume_pb2.PersistentVolume) -> Iterato
     try:
         taken = snapshots.snapshots_of(app, Query(volume.metadata.namespace), volume.metadata.name)
     except CloudlessError:
-        return  # an older coordinator has no snapshots
+        return  # the rest of the description is still useful
     kept_for = f", for at most {format_duration(policy.keep_for_ms)}" if policy.keep_for_ms else ""
     schedule = f"{policy.schedule} ({policy.time_zone or 'UTC'}); keeps {policy.keep or KEEP}{kept_for}"
     if volume.status.schedule == DEFAULT:

@@ -19,7 +19,7 @@ def described(app: App, namespace: str, workloads: Sequence[str]) -> Iterator[st
     sleep together."""
     try:
         answer = rpc.GetTraffic(app.client, sleep_pb2.GetTrafficRequest(namespace=namespace, workloads=workloads))
-    except CloudlessError:  # a coordinator of an earlier release
+    except CloudlessError:  # the rest of the description is still useful
         return
     if not answer.sleep_after_ms:
         return

@@ -41,7 +41,7 @@ OF_PROPERTIES: Final = (
     Mutant(
         "an app that is created again loses its login",
         r"\((create_again|bring_up|rename_directory)\): Reach: .* got into web.test",
-        (("coordinator.apps.core.audiences:to_remember", "versions.schema_of_all(state) < SCHEMA", "True"),),
+        (("coordinator.apps.core.audiences:to_remember", "    records = state.table(HostAudience)", "    return"),),
         first=306,
     ),
     Mutant(
@@ -49,7 +49,7 @@ OF_PROPERTIES: Final = (
         r"\(edit_files\): Truth: \S+ differs from the source that git has deployed, and is not named",
         (
             ("coordinator.apps.definitions.mounted_files:_of_copy", "if volume is None or", "if True or"),
-            ("coordinator.volumes.core.reports:_paths", "reported[:count]", "()"),
+            ("coordinator.volumes.core.reports:_paths", "reported[:REPORTED_MAX]", "()"),
         ),
         first=204,
     ),

@@ -17,6 +17,7 @@ from cloudless.coordinator.workloads.core.assignments import assignments_for
 from cloudless.core.model import NodeState
 from cloudless.core.spec_schema import SPEC_SCHEMA
 from cloudless.errors import CloudlessError
+from cloudless.testing.control.assignments import opened
 from cloudless.testing.control.channels import Script
 from cloudless.testing.fakes.streams import pair
 
@@ -91,8 +92,8 @@ class ScriptedAgent:
     async def _follow(self) -> None:
         while (message := await self._stream.receive()) is not None:
             match message.WhichOneof("message"):
-                case "assignments":
-                    self._assigned = list(message.assignments.assignments)
+                case "signed_assignments":
+                    self._assigned = list(opened(message).assignments.assignments)
                     await self.report()
                 case "heartbeat_ack":
                     self._heard = max(self._heard, message.heartbeat_ack.sequence)

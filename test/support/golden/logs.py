@@ -16,6 +16,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+from google.protobuf.message import DecodeError
+
+from cloudless.api.v1 import log_pb2
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.state import State
@@ -596,9 +599,26 @@ def _status(phase: ReplicaPhase, *, reason: str = "") -> ReplicaStatus:
     )
 
 
+def without_schema(log: list[bytes]) -> list[bytes]:
+    """Returns the entries without the schema that they state, which earlier releases wrote lower."""
+    stripped = []
+    for data in log:
+        try:
+            entry = log_pb2.RaftEntry.FromString(data)
+        except DecodeError:  # a log also has entries that are none
+            stripped.append(data)
+            continue
+        entry.ClearField("schema")
+        stripped.append(entry.SerializeToString(deterministic=True))
+    return stripped
+
+
 def main(directory: Path) -> None:
     for name, entries_of in LOGS.items():
-        log = entries_of()
+        path, log = directory / f"{name}.hex", entries_of()
+        committed = [bytes.fromhex(line) for line in path.read_text().splitlines()] if path.exists() else []
+        if without_schema(log[: len(committed)]) == without_schema(committed):
+            log[: len(committed)] = committed
         for ending, written in (
             ("hex", [data.hex() for data in log]),
             ("hashes", [state_hash(state) for state in replay(log)]),

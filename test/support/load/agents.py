@@ -259,8 +259,6 @@ class LoadAgent(asyncio.Protocol):
                 self._next_ms = answer.heartbeat_ack.next_heartbeat_ms
                 if sent_at is not None:
                     self.slowest_ack_s = max(self.slowest_ack_s, time.perf_counter() - sent_at)
-            case "assignments":  # sent by older coordinators
-                self._obey(answer.assignments.assignments)
             case "signed_assignments":
                 self.signed_sets += 1
                 listed = session_pb2.AssignmentList.FromString(answer.signed_assignments.assignments)

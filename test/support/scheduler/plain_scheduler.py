@@ -14,7 +14,6 @@ from dataclasses import dataclass, field
 from cloudless.coordinator.access.core.policy.placement import allows_unsandboxed
 from cloudless.coordinator.core import topology
 from cloudless.coordinator.core.state import State, WorkloadKey
-from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.workloads.core.records import port_sharing, resources
 from cloudless.coordinator.workloads.core.scheduler import attributes, filters, nominations, score
 from cloudless.coordinator.workloads.core.scheduler.affinity import Term, affinity_terms
@@ -95,7 +94,6 @@ class PlainBoard:
         self._now_ms = now_ms
         self._fragment = resources.fragment_of(record.spec)
         self._ports = resources.host_ports_of(record.spec)
-        self._all_know = schema_of_all(state) >= port_sharing.SCHEMA
         me = (record.metadata.namespace, record.metadata.name)
         around = affinity_terms(state, record, Looked(state), ignoring=ignoring)
         self._failed_on = around.failed_on
@@ -170,7 +168,7 @@ class PlainBoard:
         return PlacementDecision(node_id, (shown,), (), 1, self._now_ms, summary)
 
     def _shares(self, node: Node) -> bool:
-        return self._all_know and port_sharing.may_share(self._spec) and port_sharing.can_share(node)
+        return port_sharing.may_share(self._spec) and port_sharing.can_share(node)
 
     def _by_place(self, state: State, term: Term) -> Counter[str]:
         counts: Counter[str] = Counter()

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import tempfile
+from collections.abc import Iterable
 from functools import cache
 from pathlib import Path
 from typing import Final
 
 from cloudless.agent.state.signed_assignments import AssignmentVerifier
+from cloudless.api.v1 import session_pb2
+from cloudless.coordinator.sessions.assignment_signer import AssignmentSigner
+from cloudless.core.model import Assignment
 from cloudless.identity.channel import ServerCertificate
 from cloudless.identity.csr import CertificateInfo
 from cloudless.identity.signing import Signer, Verifier
@@ -44,6 +48,11 @@ def server_certificate(coordinator: str) -> ServerCertificate:
 def signer(coordinator: str) -> Signer:
     """The signer of a coordinator's assignments."""
     return Signer(server_certificate(coordinator))
+
+
+def signed_set(node: str, revision: int, assignments: Iterable[Assignment]) -> session_pb2.SignedAssignments:
+    """A set that `grants(node)` accepts."""
+    return AssignmentSigner(signer("c1"), node, _Beginning()).grant(revision, assignments)
 
 
 def certificate(node: str, enrolment: int, *, now_ms: int) -> CertificateInfo:

@@ -168,7 +168,7 @@ MUTANTS: Final = (
     ),
     Mutant(
         "a timeout does not wake its run",
-        (_CORE + "tokens.draft:Draft.finish", "(token.due_ms, token.deadline_ms)", "(token.due_ms,)"),
+        (_CORE + "tokens.draft:RunDraft.finish", "(token.due_ms, token.deadline_ms)", "(token.due_ms,)"),
         "a timer would be",
     ),
     Mutant(
@@ -235,8 +235,8 @@ MUTANTS: Final = (
         "a data interval follows the clock instead of the date",
         (
             _RUN + "starts:start",
-            "_interval_ms(transaction.state, version, date_ms)",
-            "_interval_ms(transaction.state, version, transaction.now_ms)",
+            "_interval_ms(version, date_ms)",
+            "_interval_ms(version, transaction.now_ms)",
         ),
         "a wrong data interval",
         _DATAFLOW,

@@ -34,7 +34,6 @@ async def put(call: Call) -> None:
         raise S3Error("InvalidRequest", "the header x-amz-acl and the body state different ACLs")
     if wanted:
         await _check_public_allowed(call)
-    # Only a change is sent: an older coordinator, whose buckets are all private, would take it for empty tags.
     if wanted != before and call.request.key:
         access, key = (await call.bucket()).access, call.request.key
         request = TagObjectRequest(access=access, key=key, version_id=call.version_id, public_read=wanted)

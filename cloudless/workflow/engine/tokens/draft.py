@@ -61,7 +61,6 @@ class RunDraft:
         allowance.spend(_DRAFT_UNITS + len(run.tokens) // 2)
         self.graph, self.now_ms, self.actor = graph, now_ms, actor
         self.header = run.header
-        self.upgraded = True  # False: a coordinator that does not know `items` may advance this run next
         self.origin = run.header.origin
         self.tokens = dict(run.tokens)
         self.outbox = dict(run.outbox)

@@ -62,7 +62,7 @@ def are_independent(draft: RunDraft, body: Token) -> bool:
     node = draft.node(body)
     if body.role is not Role.BODY or node.each is None or node.each.into or node.each.collect or node.merge:
         return False
-    return draft.upgraded and draft.graph.nodes[node.scope].keeps_steps
+    return draft.graph.nodes[node.scope].keeps_steps
 
 
 def tally_of(draft: RunDraft, body: Token) -> Tally:

@@ -16,7 +16,6 @@ from cloudless.aio import work_pool
 from cloudless.coordinator.access.secrets import proposals
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.access.secrets.state import PutSecret
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.acme.choice import AcmeChoice, chosen
 from cloudless.coordinator.network.acme.state import AcmeAgreement
@@ -63,7 +62,6 @@ _NODES_INTERVAL_MS: Final = 1_000  # nodes change too often to recheck every hos
 _RETRY_MS: Final = 60_000  # for local steps; nothing is written unless the outcome differs
 _POLL_DELAYS_MS: Final = (250, 500, 1_000, 2_000, 4_000, 8_000, *(15_000,) * 40)
 _DNS_POLL_MS: Final = 5_000
-_DNS_SCHEMA: Final = 17  # of TXT records and renewal information
 _DNS_ACTIONS: Final = (Action.PUBLISH, Action.CHECK, Action.REMOVE)
 _ACME_THREADS: Final = 4
 _WRITES_MAX: Final = 16
@@ -217,7 +215,6 @@ class _Issuance:
             dns_domains=config.acme.dns_domains,
             dns_secrets={name: record.secret for name, record in secrets.items() if record is not None},
             ask_renewal_at_ms=dict(self._ask_renewal_at_ms),
-            upgraded=versions.schema_of_all(state) >= _DNS_SCHEMA,
         )
 
     async def _work(self, step: Step, before: HostCertificate, wanted: Wanted | None) -> None:

@@ -59,7 +59,6 @@ class Issuers:
     dns_domains: Mapping[str, str] = field(default_factory=dict)  # the name of each one's secret
     dns_secrets: Mapping[str, Secret] = field(default_factory=dict)  # those that exist, by name
     ask_renewal_at_ms: Mapping[str, int] = field(default_factory=dict)  # by host; the others are due
-    upgraded: bool = False  # every coordinator can store TXT records and renewal information
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,7 +193,7 @@ def _from_acme(record: HostCertificate, wanted: Wanted, issuers: Issuers, now_ms
         record = replace(record, backoff=None)
     if settled := _settled(record, directory, now_ms):
         at_ms = issuers.ask_renewal_at_ms.get(record.host, 0)
-        return _or_when_due(settled, Action.ASK_RENEWAL, at_ms=at_ms, now_ms=now_ms) if issuers.upgraded else settled
+        return _or_when_due(settled, Action.ASK_RENEWAL, at_ms=at_ms, now_ms=now_ms)
     record = _after_edits(record, wanted, secret)
     if record.backoff is not None and now_ms < record.backoff.retry_at_ms:
         return Step(_problem(record), wake_at_ms=record.backoff.retry_at_ms)
@@ -252,8 +251,6 @@ def _http_refusal(host: str) -> tuple[str, str] | None:
 
 def _dns_refusal(secret: str, issuers: Issuers) -> tuple[str, str] | None:
     """Returns why DNS-01 cannot be used and a remedy, or `None` if it can."""
-    if not issuers.upgraded:
-        return "a coordinator is too old for DNS-01 challenges", "finish the upgrade"
     if secret not in issuers.dns_secrets:  # not named: the setting may hold a token by mistake
         return (
             "the secret that acme.dns_domains names for this domain does not exist",

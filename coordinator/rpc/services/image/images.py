@@ -1,7 +1,6 @@
 """Implements ImageService, which imports, lists, pulls and prunes the images on a node."""
 
 import asyncio
-import dataclasses
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Any, Final
@@ -10,10 +9,7 @@ import structlog
 
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import session_pb2
-from cloudless.coordinator.access.core.policy.images import ImageName, image_name
-from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
-from cloudless.coordinator.core.versions import schema_of_all
-from cloudless.coordinator.fsm.apply import imports
+from cloudless.coordinator.access.core.policy.images import image_name
 from cloudless.coordinator.rpc.access import CLUSTER_OPERATOR, CLUSTER_VIEWER
 from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, required
 from cloudless.coordinator.rpc.call import current
@@ -29,7 +25,7 @@ from cloudless.coordinator.rpc.services.image.held_images import holders_of
 from cloudless.coordinator.rpc.services.image.imported_images import ArchiveSummary
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.coordinator.sessions.channels import Channel
-from cloudless.core.rules.image import BUILT_REGISTRY, references_of
+from cloudless.core.oldest_release import is_outdated
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, ResourceExhausted
 
 PROGRESS_BYTES: Final = 4 * 2**20
@@ -53,9 +49,8 @@ class Images(BaseHandlers):
 
         async def conclude(images: Sequence[session_pb2.ImageInfo]) -> dict[str, Any]:
             """Records the import, and returns the warnings for the last response."""
-            if schema_of_all(backend.state) >= imports.SCHEMA:
-                for record in summary.records(node.device.arch, before=before, imported=images):
-                    await backend.store.propose(record, actor=current().caller.actor)
+            for record in summary.records(node.device.arch, before=before, imported=images):
+                await backend.store.propose(record, actor=current().caller.actor)
             return {"warnings": await _replacement_warnings(backend, node.id, before, images)}
 
         await import_image(
@@ -94,8 +89,12 @@ class Images(BaseHandlers):
         if request.unused_for_ms < 0:
             raise InvalidArgument("unused_for_ms must not be negative", reason="BadPruneRequest")
         node = listing.exact(NODES, self._backend.state, required(request.node_id, "node_id"))
-        if node.device.spec_schema < REVISIONS_SCHEMA and not request.force:
-            await _refuse_loss(self._backend, node.id, request.unused_for_ms)
+        if is_outdated(node.device.agent_version) and not request.force:
+            raise FailedPrecondition(
+                f"the agent of node {node.id} is outdated, and may remove images that a rollback needs",
+                reason="HeldImagesAtStake",
+                remedy="run `cloudlessctl upgrade`, or add --force",
+            )
         opening = session_pb2.OpenChannel(prune_images=session_pb2.PruneImagesOpen(unused_for_ms=request.unused_for_ms))
         async with await self._backend.hub.open_channel(node.id, opening) as channel:
             images = await _images(channel)
@@ -109,12 +108,6 @@ async def _listed(backend: Backend, node_id: str) -> list[session_pb2.ImageInfo]
     opening = session_pb2.OpenChannel(list_images=session_pb2.ListImagesOpen())
     async with await backend.hub.open_channel(node_id, opening) as channel:
         return await _images(channel)
-
-
-def _name(image: session_pb2.ImageInfo) -> ImageName:
-    """Returns the image's name with its tag, if it has one, and its digest."""
-    name = image_name(image.reference)
-    return dataclasses.replace(name, digest=name.digest or image.digest)
 
 
 def _some(names: Sequence[str]) -> str:
@@ -144,40 +137,6 @@ async def _replacement_warnings(
             + "; give each version its own tag"
         )
     return warnings
-
-
-async def _refuse_loss(backend: Backend, node_id: str, unused_for_ms: int) -> None:
-    """Raises FailedPrecondition (HeldImagesAtStake) if a prune by an agent that knows no holds would lose a held
-    image."""
-    state, now_ms = backend.state, backend.clock.now_ms()
-    specs = filter(None, map(state.spec_of, state.replicas_on(node_id)))
-    assigned = {image_name(name) for spec in specs for name in references_of(spec)}
-    assigned_digests = {image.digest for image in assigned if image.digest}
-    unused = {
-        _name(image): image.reference
-        for image in await _listed(backend, node_id)
-        if not (image.pinned or image_name(image.reference) in assigned or image.digest in assigned_digests)
-        and not now_ms - unused_for_ms < image.used_at_ms <= now_ms
-    }
-    held = sorted(unused[image] for image in await asyncio.to_thread(holders_of, state, unused))
-    if lost := [image for image in held if not await _was_pulled(backend, node_id, image)]:
-        raise FailedPrecondition(
-            f"the agent of node {node_id} is too old to keep {_some(lost)}, which a revision or a workflow names and "
-            "no registry may have; nothing was removed",
-            reason="HeldImagesAtStake",
-            remedy="upgrade the agent, choose a longer --unused-for, or add --force",
-        )
-
-
-async def _was_pulled(backend: Backend, node_id: str, reference: str) -> bool:
-    """Returns whether the node got the image from a registry. A node resolves an imported image to no digest. A built
-    one comes only from other nodes, which may leave."""
-    opening = session_pb2.OpenChannel(resolve_image=session_pb2.ResolveImageOpen(reference=reference, cached=True))
-    if not reference.startswith(f"{BUILT_REGISTRY}/"):
-        with suppress(CloudlessError):
-            async with await backend.hub.open_channel(node_id, opening) as channel:
-                return any(image.digest for image in await _images(channel))
-    return False
 
 
 async def import_image(

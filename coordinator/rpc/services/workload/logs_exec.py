@@ -28,6 +28,7 @@ from cloudless.coordinator.rpc.services.workload.replicas import Replicas
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.coordinator.sessions.channels import Channel
 from cloudless.core.model import Replica
+from cloudless.core.oldest_release import is_outdated
 from cloudless.core.spec import WorkloadSpec
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
@@ -35,7 +36,6 @@ from cloudless.git_follower import names as git_follower
 
 COMMAND_BYTES_MAX: Final = 128 * 1024
 ALL_LINES: Final = -1
-_OPTIONS_SCHEMA: Final = 17
 _SIGNAL_MAX: Final = 64
 
 ExecStream = GrpcMessageStream[pb.ExecResponse, pb.ExecRequest]
@@ -123,7 +123,7 @@ class LogsAndExec(Replicas):
         if not all(container.image for container in spec.containers):
             what = f"replica {replica.id} runs no image, so a command cannot have these options"
             raise FailedPrecondition(what, reason="FeatureMissing", remedy="give only the command")
-        if state.nodes[replica.node_id].device.spec_schema < _OPTIONS_SCHEMA:
+        if is_outdated(state.nodes[replica.node_id].device.agent_version):
             what = f"the agent of node {replica.node_id} is too old for these options"
             raise FailedPrecondition(what, reason="FeatureMissing", remedy="upgrade it")
         if options.user:

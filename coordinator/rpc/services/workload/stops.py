@@ -13,6 +13,7 @@ from cloudless.coordinator.rpc.services.workload.workloads import BATCH_MAX, cha
 from cloudless.coordinator.workloads.core.restarts import require_return
 from cloudless.coordinator.workloads.core.stops import USER
 from cloudless.core.containers import container_stops
+from cloudless.core.oldest_release import is_outdated
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.core.violations import Violation
 from cloudless.errors import FailedPrecondition
@@ -24,12 +25,12 @@ class Stops(BaseHandlers):
     _admissions: Admissions
 
     async def StopWorkloads(self, request: pb.StopWorkloadsRequest, context: object) -> pb.StopWorkloadsResponse:
-        """Stops workloads or single containers; refuses the latter on nodes of an earlier release."""
+        """Stops workloads or single containers; refuses the latter on outdated nodes."""
         command = commands.StopWorkloads(*_checked(request), request.grace_ms, tuple(request.containers))
         state = self._backend.state
         for name in container_stops.by_workload(command.containers):
             for node in (state.nodes.get(replica.node_id) for replica in state.replicas_of(command.namespace, name)):
-                if node is not None and node.device.spec_schema < container_stops.SCHEMA:
+                if node is not None and is_outdated(node.device.agent_version):
                     what = f"node {node.id} runs an earlier release, which cannot stop one container of {name}"
                     remedy = "upgrade it, or stop all services of that replica"
                     raise FailedPrecondition(what, reason="FeatureMissing", remedy=remedy)

@@ -10,7 +10,6 @@ from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import spec_pb2, types_pb2
 from cloudless.api.v1.convert import decode, encode, fill, from_proto, to_proto
 from cloudless.changes.owners import is_owned
-from cloudless.coordinator.core import schemas, versions
 from cloudless.coordinator.core.commands import EXISTS, DeleteWorkload, PutWorkload, RestartWorkload, ScaleWorkload
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
@@ -105,9 +104,8 @@ class Workloads(BaseHandlers):
             _updated(request, state) if isinstance(request, Update) else await read(request, _updated, state)
         )
         key = metadata.namespace, metadata.name
-        expected = (
-            self._default_expected_revision(state, key) if asked.expected_revision is None else asked.expected_revision
-        )
+        # Apply checks EXISTS, because the workload may be deleted meanwhile, or created by an earlier attempt.
+        expected = EXISTS if asked.expected_revision is None else asked.expected_revision
         put = _merged(self._backend, PutWorkload(metadata, spec, expected))
         try:
             result = await self._admissions.write(put, metadata.namespace, erase_data=asked.erase_data)
@@ -119,16 +117,6 @@ class Workloads(BaseHandlers):
             raise
         answer = changed(self._backend.state, key, result)
         return answer if asked is request else to_proto(answer, pb.UpdateWorkloadResponse)
-
-    def _default_expected_revision(self, state: State, key: tuple[str, str]) -> int | None:
-        """Returns the expected revision for an update that names none: EXISTS, which apply checks, because the workload
-        may be deleted concurrently or created by an earlier attempt of this call. While an older coordinator does not
-        support EXISTS, checks the local state instead."""
-        if versions.schema_of_all(state) >= schemas.EXISTS_SCHEMA:
-            return EXISTS
-        if key not in state.workloads and not self._backend.remembers():
-            raise _not_found(*key)
-        return None
 
     async def ApplyWorkloads(self, request: pb.ApplyWorkloadsRequest, context: object) -> pb.ApplyWorkloadsResponse:
         """Writes or dry-runs the workloads separately, dependencies first, and returns each one's outcome."""
@@ -294,9 +282,6 @@ def _with_defaults(
     data = encode(asked.spec, spec_pb2.WorkloadSpec)
     small = len(data) <= _CACHED_BYTES_MAX
     spec, spec_violations = (_cached_spec if small else _spec)(data)
-    if not asked.spec.disruption.offline_grace_ms and versions.schema_of_all(state) < schemas.AUTO_GRACE_SCHEMA:
-        # During a rolling upgrade, a default that older coordinators do not know must not make the write fail.
-        spec = stored_defaults.with_fixed_grace(spec)
     if COMPOSE_PROJECT in metadata.labels:
         spec = with_logins(metadata, spec, lambda name: (metadata.namespace, name) in state.table(SecretRecord))
     stored = state.workloads.get((metadata.namespace, metadata.name))
@@ -305,7 +290,7 @@ def _with_defaults(
             metadata, spec, asked=asked.spec, stored=stored.spec, stored_metadata=stored.metadata
         )
         spec = with_autoscaled_count(state, stored, spec)
-    if COMPOSE_SERVICE in metadata.labels and _gets_image_volumes(state, stored, spec):
+    if COMPOSE_SERVICE in metadata.labels and _gets_image_volumes(stored, spec):
         spec = image_volumes.with_keeping(spec, keep=True)
     if updating and stored is not None and not metadata.annotations:
         violations = validation.validate_labels(metadata.labels, "metadata.labels") + spec_violations
@@ -322,10 +307,10 @@ def _with_defaults(
     return metadata, spec, violations
 
 
-def _gets_image_volumes(state: State, stored: WorkloadRecord | None, spec: WorkloadSpec) -> bool:
+def _gets_image_volumes(stored: WorkloadRecord | None, spec: WorkloadSpec) -> bool:
     """Returns whether a Compose service gets volumes for its image's VOLUMEs. Adding them must not replace its
     replicas."""
-    if spec.type is not WorkloadType.SERVICE or versions.schema_of_all(state) < image_volumes.SCHEMA:
+    if spec.type is not WorkloadType.SERVICE:
         return False
     return stored is None or template_of(stored.spec) != template_of(spec)
 

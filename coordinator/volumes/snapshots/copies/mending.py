@@ -5,7 +5,6 @@ from typing import Final
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.volumes.core.scrubs import is_scrubbable
 from cloudless.coordinator.volumes.core.snapshots import is_restorable, is_usable, own_snapshots
 from cloudless.coordinator.volumes.core.standbys import latest_standby, round_of
@@ -15,7 +14,7 @@ from cloudless.coordinator.volumes.snapshots.commands import StartVolumeTransfer
 from cloudless.coordinator.volumes.snapshots.copies.rules import FAILOVER, MOVE, Members, copy_of, transfer_of
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.core.replacing import replace
-from cloudless.core.storage.volume_damage import MEND_FEATURE, MEND_SCHEMA, ScrubAction
+from cloudless.core.storage.volume_damage import MEND_FEATURE, ScrubAction
 from cloudless.resources.volume.damage import described, may_carry
 from cloudless.resources.volume.integrity import VolumeScrub
 from cloudless.resources.volume.model import PersistentVolume
@@ -27,7 +26,7 @@ SOURCES_MAX: Final = 3
 def next_step(state: State, members: Members, deadlines: Deadlines) -> TransferStep | None:
     """Returns the step of a transfer whose copies are filled, or None while one is being mended."""
     waits = False
-    for volume, copy in _damaged(state, members) if schema_of_all(state) >= MEND_SCHEMA else ():
+    for volume, copy in _damaged(state, members):
         if not deadlines.passed(deadlines.since(round_of(copy).finished_at_ms) + WAIT_MS):
             if _next_source(state, volume, copy):
                 return TransferStep.MEND

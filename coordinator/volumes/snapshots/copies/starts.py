@@ -7,12 +7,11 @@ from typing import Final
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
-from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.volumes.core.inventory import grouped, is_available, takes_snapshots
 from cloudless.coordinator.volumes.core.protection import wants_standby
 from cloudless.coordinator.volumes.core.snapshots import is_restorable, latest_snapshot, own_snapshots
 from cloudless.coordinator.volumes.core.standbys import is_current, latest_standby, standbys_of, sync_of, takes_sync
-from cloudless.coordinator.volumes.core.table import STANDBY_SCHEMA, TABLE
+from cloudless.coordinator.volumes.core.table import TABLE
 from cloudless.coordinator.volumes.core.transfers import lease_ms
 from cloudless.coordinator.volumes.snapshots.commands import StartVolumeTransfer
 from cloudless.coordinator.volumes.snapshots.copies import rules
@@ -47,7 +46,7 @@ def move(
 ) -> StartVolumeTransfer:
     """Returns the command that starts a move of the volume and its group, or records why none is possible."""
     members, source = group_of(state, volume), state.nodes[volume.status.node_id]
-    direct = takes_sync(source) and schema_of_all(state) >= STANDBY_SCHEMA
+    direct = takes_sync(source)
     if source.state is not NodeState.READY:
         why = f"node {source.id} is {source.state}"
     elif not takes_snapshots(source):

@@ -31,6 +31,7 @@ from cloudless.coordinator.workloads.core.scheduler.relations import selects
 from cloudless.coordinator.workloads.core.scheduler.volumes import instability
 from cloudless.coordinator.workloads.core.scheduler.weights import weights_of
 from cloudless.core.model import Node, NodeState, WorkloadRecord
+from cloudless.core.oldest_release import is_outdated
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Affinity
 from cloudless.core.syntax.label_matching import replica_labels
@@ -89,6 +90,8 @@ def choose_standby(
             return why
         if node.draining or node.cordoned:
             return "it is draining" if node.draining else "it is cordoned"
+        if is_outdated(node.device.agent_version) and node.id not in present:
+            return "its agent is outdated"
         if not takes_sync(node):
             return "its agent cannot keep a standby"
         return default_standbys.node_obstacle(state, volume, node) if has_default_standby(state, volume) else ""

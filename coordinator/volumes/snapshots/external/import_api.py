@@ -7,8 +7,6 @@ from cloudless.api.v1 import volumesnapshot_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.access.secrets import destinations
 from cloudless.coordinator.access.secrets.encryption import Envelope
-from cloudless.coordinator.core import versions
-from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.rpc.access import in_metadata, operate
 from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations
 from cloudless.coordinator.rpc.method import WRITE, Method, Servicer
@@ -33,7 +31,7 @@ class Imports(BaseHandlers):
         command = ImportVolumeSnapshot(metadata, from_proto(request.snapshot, ExternalSnapshot))
         refuse_violations(violations(command))
         backend = self._backend
-        if seals := bool(request.credentials) and versions.schema_of_all(backend.state) >= REVISIONS_SCHEMA:
+        if request.credentials:
             values, envelope = destinations.given(request.credentials), Envelope.of(backend.keyring)
             await backend.write_prepared(
                 lambda state: replace(
@@ -44,7 +42,7 @@ class Imports(BaseHandlers):
             await backend.write(command)
         record = self._backend.state.table(VolumeSnapshot).get((metadata.namespace, metadata.name))
         message = to_proto(record or VolumeSnapshot(metadata), volumesnapshot_pb2.VolumeSnapshot)
-        return pb.ImportVolumeSnapshotResponse(volumesnapshot=message, has_credentials=seals)
+        return pb.ImportVolumeSnapshotResponse(volumesnapshot=message, has_credentials=bool(request.credentials))
 
 
 SERVICER: Final = Servicer(

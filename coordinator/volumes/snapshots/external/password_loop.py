@@ -10,7 +10,6 @@ import structlog
 from cloudless.backups.repository.about import external_key, key_check
 from cloudless.coordinator.access.secrets import destinations
 from cloudless.coordinator.access.secrets.encryption import Envelope
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.backend import Backend
@@ -18,7 +17,6 @@ from cloudless.coordinator.storage.buckets import sealing
 from cloudless.coordinator.storage.buckets.snapshot_policy import scheduled
 from cloudless.coordinator.storage.snapshots import rules
 from cloudless.coordinator.store.leader_loop import LeaderLoop
-from cloudless.coordinator.volumes.core.protection import SCHEMA
 from cloudless.coordinator.volumes.snapshots.external.passwords import RecordRepositoryPassword, is_news, is_watched
 from cloudless.core.secret import SecretRecord
 from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition
@@ -76,7 +74,7 @@ class PasswordWatch(LeaderLoop):
         state, now_ms, seen = self._store.snapshot.state, self._store.now_ms(), dict(self._seen)
         tables = (state.table(SecretRecord), state.table(VolumeRepository))
         is_same = bool(self._tables) and all(old is new for old, new in zip(self._tables, tables, strict=True))
-        if is_same or not tables[0] or versions.level(state) < SCHEMA:
+        if is_same or not tables[0]:
             return
         for command in await asyncio.to_thread(lambda: list(changes(state, self._envelope, seen, now_ms=now_ms))):
             await self._store.propose(command, actor=ACTOR, term=term)

@@ -50,7 +50,7 @@ def observe(transaction: Transaction, graph: Graph, before: Run | None, advanced
         good = record.type == Type.STEP_SUCCEEDED and "error" not in detail
         datasets = [name for name in graph.nodes[record.node].writes if name in declared(current).writers]
         for dataset in datasets if good else ():
-            if transaction.upgraded and (keys := partitions.stated(detail.get("output"), dataset)) is not None:
+            if (keys := partitions.stated(detail.get("output"), dataset)) is not None:
                 partitions.announce(transaction, current, run.id, record, dataset, keys)
             elif _is_whole(detail, dataset):
                 writes[CHANGE, dataset] = run.id

@@ -24,7 +24,6 @@ from itertools import chain, islice, repeat
 from typing import Final
 
 from cloudless.coordinator.core import versions
-from cloudless.coordinator.core.schemas import SET_BACK_SCHEMA
 from cloudless.coordinator.core.state import spec_of_generation
 from cloudless.coordinator.workloads.core import image_platforms
 from cloudless.coordinator.workloads.core.reconcile import suspended
@@ -169,7 +168,7 @@ class _Runs:
         succeeded = replica.status.phase is ReplicaPhase.SUCCEEDED
         run = of_runs.counted(run, (replica,), self._spec)
         failed_on = tuple(node_id for node_id in run.failed_on if not succeeded or node_id != replica.node_id)
-        if retries.blames_node(replica) and suspended.are_kept(self._state):
+        if retries.blames_node(replica):
             failed_on = (*failed_on, replica.node_id)[-_FAILURES_KEPT:]
         return replace(run, failed=run.failed - of_runs.pauses_of(replica), failed_on=failed_on)
 
@@ -207,9 +206,6 @@ class _Runs:
         record = self._record
         if record.spec.type is WorkloadType.CRON:
             begun, self._until_ms = due_runs(record, self._deadlines)
-            if self._until_ms < 0 and versions.schema_of_all(self._state) < SET_BACK_SCHEMA:
-                self._until_ms = 0
-                self._deadlines.passed(self._now_ms + SURE_MS)  # poll: the last member's upgrade triggers no reconcile
             self._runs.update((run.number, run) for run in begun)
         elif not record.runs or record.runs[-1].generation != record.generation:
             number = record.last_run + 1
@@ -319,7 +315,7 @@ class _Runs:
 
     def _suspension_of(self, run: JobRun, replica: Replica) -> str:
         """Returns the reason of a step's unfinished run: whether its suspended replica can be replaced; else ""."""
-        if not (self._is_away(replica) or self._is_long_frozen(replica)) or not suspended.are_kept(self._state):
+        if not (self._is_away(replica) or self._is_long_frozen(replica)):
             return ""
         if run.reason == suspension.REPLACEABLE or self._fits_elsewhere(replica):
             return suspension.REPLACEABLE
@@ -385,7 +381,7 @@ class _Runs:
 
     def _may_move(self, run: JobRun, crashing: Replica) -> bool:
         """Returns whether a replica that keeps crashing may be retried on another node. One with volumes may not."""
-        if self._spec.volumes or self._stops >= ENTRIES_MAX or not suspended.are_kept(self._state):
+        if self._spec.volumes or self._stops >= ENTRIES_MAX:
             return False
         if self._tally(run)[1] >= of_runs.retries_of(self._spec):
             return False

@@ -7,7 +7,6 @@ from typing import Final
 
 from cloudless.coordinator.access.core.quotas import limits
 from cloudless.coordinator.access.core.quotas.placement import Headroom
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import ApplyPlan, PlannedReplica, PlannedStop
 from cloudless.coordinator.core.state import State, spec_of_generation
 from cloudless.coordinator.workloads.core.disruption_budgets import AllowedDisruptions
@@ -38,7 +37,6 @@ from cloudless.core.replacing import replace
 ENTRIES_MAX: Final = 200  # per plan; applies separately to placements, stops and lost replicas
 EXPLAINED_MAX: Final = 10  # placements of one plan that keep their runners-up; the others keep a brief decision
 PREEMPTIONS_MAX: Final = 4  # replicas per plan for which others may be preempted
-_SCHEMA_OF_PREEMPTIONS: Final = 3
 
 
 @dataclass(eq=False, repr=False)
@@ -195,12 +193,7 @@ class PlanBuilder:
         """Adds a replica and its compacted placement decision to the plan."""
         node = self.state.nodes.get(decision.node_id)
         spec = spec_of_generation(self.record, generation) or self.record.spec
-        shares = (
-            node is not None
-            and port_sharing.may_share(spec)
-            and port_sharing.can_share(node)
-            and versions.schema_of_all(self.state) >= port_sharing.SCHEMA
-        )
+        shares = node is not None and port_sharing.may_share(spec) and port_sharing.can_share(node)
         stored = compact(decision) if len(self._placed) < EXPLAINED_MAX else self._compactor.brief(decision)
         self._placed.append(PlannedReplica(replica_id, generation, stored, attempt, run, shares, replaces, ordinal))
 
@@ -211,7 +204,7 @@ class PlanBuilder:
     def preempt(self) -> None:
         """Preempts replicas of clearly lower priority in favour of unschedulable replicas, a few at a time. The freed
         capacity triggers the next plan."""
-        if not self._unplaced or versions.schema_of_all(self.state) < _SCHEMA_OF_PREEMPTIONS:
+        if not self._unplaced:
             return
         if self._denied:
             return  # preemption would not help

@@ -12,7 +12,6 @@ from typing import Final
 from zlib import crc32
 
 from cloudless.aio.backoff import exponential_delay
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.workloads.core.reconcile.plan_builder import PlanBuilder
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines, ReplicaGroups
 from cloudless.coordinator.workloads.core.reconcile.targets import bounds
@@ -23,7 +22,6 @@ from cloudless.core.replacing import replace
 from cloudless.core.rules.annotation import rebalances
 from cloudless.core.spec import RolloutStrategy
 
-SCHEMA: Final = 3  # the log schema that introduced `replaces`
 LOOK_EVERY_MS: Final = 60_000
 QUIET_MS: Final = 60_000  # how long all replicas must have been unchanged
 STAYS_MS: Final = 3_600_000  # how long a moved replica is not moved again
@@ -49,8 +47,6 @@ def rebalance(builder: PlanBuilder, deadlines: Deadlines) -> None:
     changed_ms = max(max(deadlines.since(r.assigned_at_ms), deadlines.since(r.phase_since_ms)) for r in settled)
     if into_ms >= _LOOK_WITHIN_MS or now_ms < max(changed_ms + QUIET_MS, _retry_at_ms(progress, deadlines)):
         return
-    if versions.schema_of_all(builder.state) < SCHEMA:
-        return  # retried next minute: the last member's upgrade triggers no reconcile
     replica = settled[look % len(settled)]
     if not replica.replaces or now_ms >= deadlines.since(replica.assigned_at_ms) + STAYS_MS:
         builder.move_if_better(replica)

@@ -12,8 +12,6 @@ waiting for a user, for a dependency, for a preparation or in a canary step's pa
 from dataclasses import dataclass
 from typing import Final
 
-from cloudless.coordinator.core import versions
-from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.workloads.core.reconcile.dependencies import WAITS
 from cloudless.coordinator.workloads.core.reconcile.plan_builder import PlanBuilder
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
@@ -30,7 +28,6 @@ from cloudless.core.model import (
 from cloudless.core.replacing import replace
 from cloudless.core.spec import MANUAL, CanaryStep, Rollout, RolloutStrategy
 
-SCHEMA: Final = 3  # the log schema that introduced rollouts
 _NOTED_EVERY_MS: Final = 1_000  # progress is recorded at most this often
 _DEPENDENCY, _ON_DELETE, _PREPARING = "Dependency", "OnDelete", "Preparing"  # the reasons for which a rollout waits
 _BEFORE_REASONS: Final = {WAITS: _DEPENDENCY, "onDelete: ": _ON_DELETE}
@@ -61,12 +58,9 @@ def advance_rollout(
     """Advances the rollout to match the replicas, and records its progress in the builder.
 
     `desired` is the wanted replica count, `available` the available replicas of the current generation, and `outdated`
-    the older replicas that are not stopping yet. While an older coordinator is a member, no progress is recorded, so
-    there are no deadlines, steps or automatic rollbacks.
+    the older replicas that are not stopping yet.
     """
     record = builder.record
-    if versions.schema_of_all(builder.state) < SCHEMA:
-        return RolloutPosition(RolloutProgress(generation=record.generation, phase=RolloutPhase.PROGRESSING))
     unknown = record.rollout is None
     replicas = builder.state.replicas_of(record.metadata.namespace, record.metadata.name) if unknown else ()
     before = rollouts.progress_of(record, replicas, now_ms=builder.now_ms)
@@ -75,12 +69,12 @@ def advance_rollout(
     if record.preparation is not None and desired:
         return _preparing(builder, deadlines, before, record.preparation)
     if builder.waits and desired:
-        waiting = _waiting(builder, before, _DEPENDENCY, builder.waits)
+        waiting = _waiting(before, _DEPENDENCY, builder.waits)
         builder.note_rollout(waiting)
         return RolloutPosition(waiting, rollouts.stable_revision(record, waiting), waits=True)
     if record.spec.rollout.on_delete and outdated and not before.paused:  # no deadline: it waits for the user
         told = f"onDelete: {outdated} outdated; `cloudlessctl delete replica` updates one"
-        waiting = _waiting(builder, replace(before, phase=RolloutPhase.PAUSED), _ON_DELETE, told)
+        waiting = _waiting(replace(before, phase=RolloutPhase.PAUSED), _ON_DELETE, told)
         builder.note_rollout(waiting)
         return RolloutPosition(waiting, rollouts.stable_revision(record, waiting))
     if not before.paused and (reason := _reason_of(before)):  # the wait is over, and the deadline starts now
@@ -100,10 +94,9 @@ def advance_rollout(
     return RolloutPosition(progress, rollouts.stable_revision(record, progress), rolls_back)
 
 
-def _waiting(builder: PlanBuilder, progress: RolloutProgress, reason: str, message: str) -> RolloutProgress:
+def _waiting(progress: RolloutProgress, reason: str, message: str) -> RolloutProgress:
     """Returns the progress with the reason and message of a wait, or unchanged if the rollout is paused."""
-    is_stored = versions.schema_of_all(builder.state) >= REVISIONS_SCHEMA
-    return progress if progress.paused else replace(progress, reason=reason if is_stored else "", message=message)
+    return progress if progress.paused else replace(progress, reason=reason, message=message)
 
 
 def _reason_of(progress: RolloutProgress) -> str:
@@ -119,7 +112,7 @@ def _preparing(
     may_return = _rolls_back(record, before) and before.phase is RolloutPhase.PROGRESSING and before is record.rollout
     has_failed = bool(preparation.reason and deadline_ms and may_return)
     rolls_back = has_failed and deadlines.passed(deadlines.since(preparation.since_ms) + deadline_ms)
-    waiting = _waiting(builder, before, _PREPARING, preparation.message if rolls_back else before.message)
+    waiting = _waiting(before, _PREPARING, preparation.message if rolls_back else before.message)
     builder.note_rollout(waiting, roll_back=rolls_back)
     return RolloutPosition(waiting, serving_revision(record), rolls_back, waits=True)
 

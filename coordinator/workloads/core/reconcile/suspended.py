@@ -3,7 +3,6 @@
 from collections.abc import Iterable
 from typing import Final
 
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.reconcile.plan_builder import PlanBuilder
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
@@ -16,18 +15,13 @@ from cloudless.core.spec import AUTO
 _PAUSE_GRACE_MS: Final = 10_000  # with `offlineGrace: auto`; a loose charger does not start copies
 
 
-def are_kept(state: State) -> bool:
-    """Returns whether all coordinators support keeping suspended replicas."""
-    return versions.schema_of_all(state) >= suspension.SCHEMA
-
-
 def may_wake(builder: PlanBuilder, replica: Replica, deadlines: Deadlines) -> bool:
     """Returns whether a replica on a node that is not ready is kept for its return. On a lost node, it must not block a
     drain, a volume's failover, or its own replacement under a quota."""
     record, node = builder.record, builder.state.nodes.get(replica.node_id)
     if node is None or not replica.run or replica.stopping or record.deleting or record.stopped_by:
         return False
-    if not suspension.has_progress(replica) or not are_kept(builder.state):
+    if not suspension.has_progress(replica):
         return False
     if node.state is not NodeState.LOST:
         return True
@@ -59,7 +53,7 @@ def timed(state: State, run: JobRun, replicas: Iterable[Replica], deadlines: Dea
     """Returns the run, updated with the start or the end of a suspension of all its active replicas."""
     active = [replica for replica in replicas if replica.node_id and replica.status.phase not in runs.ENDED]
     suspended = bool(active) and all(suspension.stops_clock(state, replica) for replica in active)
-    if suspended == bool(run.suspended_at_ms) or not are_kept(state):
+    if suspended == bool(run.suspended_at_ms):
         return run
     if suspended:
         return replace(run, suspended_at_ms=deadlines.now_ms)

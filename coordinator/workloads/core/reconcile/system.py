@@ -21,6 +21,7 @@ from cloudless.coordinator.workloads.core.scheduler.platforms import missing_pla
 from cloudless.core.batch import runs_items_once
 from cloudless.core.model import Replica, ReplicaPhase, WorkloadRevision
 from cloudless.core.nodes.platforms import platform_of
+from cloudless.core.oldest_release import is_outdated
 
 _ENDED = (ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED)
 
@@ -86,7 +87,8 @@ def _replace_outdated(builder: PlanBuilder, staying: list[Replica], eligible: li
         if _is_current(builder, replica):
             continue
         if replica.id in groups.ready:
-            if platform_of(builder.state.nodes[replica.node_id].device) in missing_platforms(builder.record):
+            device = builder.state.nodes[replica.node_id].device
+            if is_outdated(device.agent_version) or platform_of(device) in missing_platforms(builder.record):
                 continue  # nothing could replace it
             if serving <= floor:
                 continue

@@ -12,7 +12,6 @@ from cloudless.core.model import Node
 from cloudless.core.spec import WorkloadSpec
 
 FEATURE: Final = "containerd.shared-host-ports"
-SCHEMA: Final = 3  # the log schema that introduced shared host ports
 
 
 def can_share(node: Node) -> bool:

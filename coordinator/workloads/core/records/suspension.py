@@ -11,7 +11,6 @@ from cloudless.coordinator.workloads.core.records.runs import ENDED
 from cloudless.core import batch
 from cloudless.core.model import DeviceClass, NodeState, Replica, ReplicaPhase
 
-SCHEMA: Final = 18  # from this log schema on, suspended replicas are kept
 KEPT_MS: Final = 7 * 24 * 3_600_000  # on a lost node; longer than a weekend with a closed lid
 # The reasons of a step's unfinished run whose replica has been suspended for its `offlineGrace`.
 REPLACEABLE: Final = "Replaceable"  # another node has room for a copy

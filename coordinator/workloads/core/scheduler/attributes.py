@@ -10,6 +10,7 @@ from typing import Final
 from cloudless.coordinator.core import topology
 from cloudless.core.model import Node, NodeUsage
 from cloudless.core.nodes.platforms import platform_of
+from cloudless.core.oldest_release import is_outdated
 
 VALUE: Final = "value/"  # a key's value, as a node selector compares it: value/arch
 DOMAIN: Final = "domain/"  # the domain for a topology key: domain/zone
@@ -39,6 +40,7 @@ def _platform(node: Node) -> Hashable:
 _READERS: Final[dict[str, Callable[[Node], Hashable]]] = {
     "state": lambda node: node.state,
     "cordon": lambda node: (node.draining, node.cordoned),
+    "outdated": lambda node: is_outdated(node.device.agent_version),
     "owner": _owner,
     "taints": lambda node: node.taints,
     "runtimes": lambda node: node.device.runtimes,

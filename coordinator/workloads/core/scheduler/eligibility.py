@@ -26,6 +26,12 @@ def eligible_nodes(state: State, metadata: Metadata, spec: WorkloadSpec, *, any_
     return _passing(state, (*filters.condition_filters(metadata.namespace), *matching))
 
 
+def accepting_nodes(state: State, metadata: Metadata, spec: WorkloadSpec) -> list[str]:
+    """Returns `eligible_nodes`, and those that would be eligible if their agent were upgraded."""
+    conditions = [rule for rule in filters.condition_filters(metadata.namespace) if rule.name != filters.OUTDATED]
+    return _passing(state, (*conditions, *_kind_filters(state, metadata, spec), *_platforms(state, metadata, spec)))
+
+
 def refusals(state: State, metadata: Metadata, spec: WorkloadSpec) -> dict[str, str]:
     """Returns the first reason of each node that is not eligible, by its id."""
     matching, table = (*_kind_filters(state, metadata, spec), *_platforms(state, metadata, spec)), nodes_of(state)

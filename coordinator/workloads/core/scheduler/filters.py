@@ -51,6 +51,7 @@ _ALWAYS_UNDER_PROOT: Final = frozenset(
 )
 _UNDER_PROOT: Final = {f"containerd.{name}-limit": f"process.{name}-limit" for name in ("cpu", "memory", "pids")}
 
+OUTDATED: Final = "outdated"
 LENT_GPUS: Final = "lent_gpus"  # a filter's name
 
 Check = Callable[[Any], str | None]
@@ -101,6 +102,7 @@ def condition_filters(namespace: str | None) -> tuple[Filter, ...]:
         Filter("ready", (FacetCheck("state", _ready),)),
         Filter("cordoned", (FacetCheck("cordon", _cordoned),)),
         Filter("owner", (FacetCheck("owner", _owner(namespace)),)),
+        Filter(OUTDATED, (FacetCheck("outdated", _outdated),)),
     )
 
 
@@ -231,6 +233,10 @@ def _locality(regions: tuple[str, ...], zones: tuple[str, ...]) -> Check:
         return None
 
     return check
+
+
+def _outdated(is_outdated: bool) -> str | None:
+    return "its agent is outdated; run `cloudlessctl upgrade`" if is_outdated else None
 
 
 def _agent(needed: int) -> Callable[[int], str | None]:

@@ -8,7 +8,6 @@ import numpy as np
 
 from cloudless.coordinator.access.core.policy.placement import allows_unsandboxed, why_not_placed
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.workloads.core.records import port_sharing, resources
 from cloudless.coordinator.workloads.core.scheduler import affinity_columns, columns, filters, nominations, score
 from cloudless.coordinator.workloads.core.scheduler.affinity import OwnReplicas, Term, affinity_terms
@@ -112,7 +111,7 @@ class Planner:
         self.gpus = GpuPools(state, table, record, static) if uses_devices(record.spec) else None
         capacities += [self.gpus.verdict] if self.gpus else []
         self.me = (record.metadata.namespace, record.metadata.name)
-        self._sharing = port_sharing.may_share(record.spec) and schema_of_all(state) >= port_sharing.SCHEMA
+        self._sharing = port_sharing.may_share(record.spec)
         self._port_verdict = self._judge_ports(state)
         ports = [] if self._port_verdict is None else [self._port_verdict]
         history = FailureHistory(state, record)

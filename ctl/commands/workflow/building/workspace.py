@@ -15,11 +15,10 @@ from cloudless.api.v1 import airflow_pb2, configmap_pb2, quota_pb2, volume_pb2, 
 from cloudless.core.quick import replace
 from cloudless.core.rules.volume import root_mount
 from cloudless.core.spec import EnvVar, VolumeMount, WorkloadSpec
-from cloudless.core.spec_schema import ROOT_VOLUME_SCHEMA
 from cloudless.ctl.app import App
 from cloudless.ctl.resources import Query
 from cloudless.ctl.resources.node.resource import NODE
-from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
+from cloudless.errors import InvalidArgument, NotFound, PermissionDenied
 from cloudless.manifest import Parsed, Source, parse
 from cloudless.resources.document import Document
 from cloudless.resources.quota.model import MEMORY_LIMITS
@@ -46,9 +45,6 @@ def with_workspace(app: App, parsed: Parsed) -> Parsed:
     setting, sharing = _setting(app), list(filter(_mounts_workspace, dags))
     can_share = sharing and setting != "off" and (exists or _can_be_made(app))
     directories = _directories(app, sharing, is_asked=setting == "on") if can_share else {}
-    jobs = (step.job for dag in dags if dag.key in directories for step in dag.spec.steps if step.job)
-    if any(root_mount(job.containers[0]) for job in jobs):
-        _require_newer_node(app)
     if exists and (
         leaving := [dag.metadata.name for dag in dags if dag.key not in directories and _has_files(app, dag)]
     ):
@@ -200,25 +196,6 @@ def _can_be_made(app: App) -> bool:
             )
             return False
     return True
-
-
-def _require_newer_node(app: App) -> None:
-    """Raises FailedPrecondition (UpgradeNotFinished) if no node that may hold the workspace can mount it at /. The
-    stored DAGs would otherwise be replaced by ones whose tasks never start."""
-    try:
-        nodes = [view.node for view in NODE.items(app, Query())[0] if view.node.device.owner.volume_bytes]
-    except PermissionDenied:
-        return
-    with contextlib.suppress(NotFound):
-        request = volume_pb2.GetVolumeRequest(namespace=app.namespace, name=layout.VOLUME)
-        if holder := rpc.GetVolume(app.client, request).volume.status.node_id:
-            nodes = [node for node in nodes if node.id == holder]
-    if nodes and all(node.device.spec_schema < ROOT_VOLUME_SCHEMA for node in nodes):
-        raise FailedPrecondition(
-            f"the agent of node {nodes[0].id} is too old to give these tasks their shared files; nothing was changed",
-            reason="UpgradeNotFinished",
-            remedy="run `cloudlessctl upgrade`, and apply the files again",
-        )
 
 
 def _needs_limits(app: App) -> bool:

@@ -22,10 +22,12 @@ from cloudless.agent.session.stream import Link, LinkServices
 from cloudless.agent.state.status import StatusReports
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1 import types_pb2
+from cloudless.api.v1.convert import from_proto
 from cloudless.core.model import Assignment, DeviceClass, DeviceInfo, NodeUsage, ReplicaPhase, ReplicaStatus
 from cloudless.errors import FailedPrecondition, Unauthenticated, Unavailable
 from cloudless.testing import waiting
 from cloudless.testing.fakes.simnet import LinkQuality, SimNetwork, SimStream
+from cloudless.testing.sim import authority
 from cloudless.testing.simloop import SimClock, run
 
 
@@ -39,7 +41,7 @@ class FakeNode:
         self.revision = 3
         self.assigned: list[tuple[int, list[str]]] = []
 
-    async def assign(self, revision: int, assignments: list[Assignment]) -> bool:
+    async def assign(self, revision: int, assignments: list[Assignment], granted) -> bool:
         self.assigned.append((revision, [a.replica_id for a in assignments]))
         self.revision = max(self.revision, revision)
         return True
@@ -113,6 +115,7 @@ class World:
         self.learnt: tuple[str, ...] = ()
         services = LinkServices(
             node=self.node,
+            grants=authority.grants("n1"),
             clock=self.clock,
             boot_id="boot",
             instance_id="instance",
@@ -267,12 +270,14 @@ async def _ack_heartbeats(peer: Peer) -> None:
         await asyncio.sleep(0.1)
 
 
-def test_assignments_and_channel_orders_are_passed_on(on_world) -> None:
+def test_signed_assignments_and_channel_orders_are_passed_on(on_world) -> None:
     async def story(w: World) -> None:
         async with w.running():
             await eventually(lambda: w.peers and w.peers[0].heartbeats())
-            wanted = pb.AssignmentSet(revision=9, assignments=[pb.Assignment(replica_id="r9")])
-            await w.peers[0].say(assignments=wanted)
+            unsigned = pb.AssignmentSet(revision=10, assignments=[pb.Assignment(replica_id="r10")])
+            await w.peers[0].say(assignments=unsigned)
+            wanted = from_proto(pb.Assignment(replica_id="r9"), Assignment)
+            await w.peers[0].say(signed_assignments=authority.signed_set("n1", 9, [wanted]))
             await w.peers[0].say(open_channel=pb.OpenChannel(channel_id="c"))
             await eventually(lambda: w.node.assigned and w.orders)
             assert w.node.assigned == [(9, ["r9"])]

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from cloudless.agent.runtime.step_variables import CHECKPOINT
-from cloudless.agent.runtime_api import Sandbox, StepDirectory
+from cloudless.agent.runtime_api import StepDirectory
 from cloudless.agent.state.status import StatusReports
 from cloudless.agent.steps import shared_files
 from cloudless.agent.steps.reporter import StepReporter
@@ -17,7 +17,7 @@ from cloudless.coordinator.workflows.artifacts import api
 from cloudless.coordinator.workflows.jobs.results import StepResult, event_of
 from cloudless.core.model import Assignment, Replica, ReplicaPhase, ReplicaStatus
 from cloudless.core.spec import Container, StepAttempt, WorkloadSpec
-from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
+from cloudless.errors import FailedPrecondition, PermissionDenied
 from cloudless.testing.waiting import eventually
 
 SPEC = WorkloadSpec(containers=(Container(name="main"),), step=StepAttempt(1, 2, 2, "key"))
@@ -28,10 +28,9 @@ class Node:
     """The runtime, the supervisor and the coordinator around a step's replica."""
 
     def __init__(self, directory):
-        self.directory, self.reports, self.frozen, self.is_old, self.calls = (
+        self.directory, self.reports, self.frozen, self.calls = (
             directory,
             StatusReports(),
-            False,
             False,
             [],
         )
@@ -51,10 +50,6 @@ class Node:
         self.calls.append(method)
         if self.answer is not None:
             return await self.answer(method, request)
-        if self.is_old and method == "UseReplicaArtifact":
-            raise NotFound("it runs no batch", reason="StepNotAssigned")
-        if self.is_old and "Checkpoint" in method:
-            raise FailedPrecondition("version skew", reason="UpgradeNotFinished")
         return pb.UseReplicaArtifactResponse()
 
     def write(self):
@@ -103,15 +98,6 @@ async def test_a_failed_attempt_says_that_its_checkpoint_was_not_stored(node, mo
     failure = event_of(Replica("r", "job"), SPEC.step, from_proto(results[0], StepResult)).failure
     assert failure.code == "JobFailed"
     assert failure.message.startswith(f"the job failed; its checkpoint was not stored: {cause}")
-
-
-async def test_a_step_starts_and_ends_under_an_older_coordinator(node):
-    node.is_old = True
-    await node.reporter.download(Sandbox("r", "default", "w", 1, SPEC), lambda *_: None)
-    node.write()
-    node.reports.put("r", ReplicaStatus(phase=ReplicaPhase.FAILED))
-    await eventually(lambda: "ReportStepResult" in node.calls)
-    assert "SaveStepCheckpoint" not in node.calls
 
 
 @pytest.mark.parametrize(("group", "name"), [(OWN, f"{OTHER}/a"), (OWN, "run-1/a"), ("", f"{OWN}/a")])

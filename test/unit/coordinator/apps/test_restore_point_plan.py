@@ -82,13 +82,6 @@ def test_of_many_revisions_with_the_same_data_the_first_and_the_latest_stay(shop
     assert [point.app_revision.number for point in shop.points()] == [1, *range(30 - REVISIONS_MAX, 30)]
 
 
-def test_no_point_is_recorded_until_every_coordinator_knows_them():
-    shop = Shop(SCHEMA - 1)
-    assert (bool(shop.snapshots()), shop.points()) == (True, [])
-    shop.do(AnnounceCoordinator("c1", "0.4.0", SCHEMA))
-    assert len(shop.points()) == 1
-
-
 def test_a_restored_volume_gets_a_snapshot_at_once_so_that_the_newest_in_the_bucket_is_not_the_ruined_one(shop):
     shop.write("rows", "good")
     shop.snapshot("rows", "good")

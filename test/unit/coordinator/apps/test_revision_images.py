@@ -13,13 +13,12 @@ from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
 from cloudless.coordinator.rpc.services.image.held_images import held_images
 from cloudless.coordinator.workflows.definitions.state import PutWorkflow
-from cloudless.coordinator.workloads import image_fetching
 from cloudless.core.rules.image import BUILT_REGISTRY
 from cloudless.core.spec import Metadata
-from cloudless.errors import NotFound, Unavailable
+from cloudless.errors import Unavailable
 from cloudless.resources.app.model import AppRevision
 from cloudless.resources.workflow.model import WorkflowSpec, WorkflowStep
-from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, device, service
+from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, service
 from cloudless.testing.golden.workflow_runs import GRAPH
 
 
@@ -52,28 +51,3 @@ async def test_a_node_keeps_the_held_images_that_no_registry_has(is_offline):
 
     kept = await irreplaceable(SimpleNamespace(images=images, was_pulled=was_pulled), ask)
     assert kept == {"imported", built, *["unused"] * is_offline}
-
-
-@pytest.mark.parametrize(
-    ("schema", "source", "asked"),
-    [
-        (16, "", []),
-        (17, "cache", ["cache"]),
-        (17, "registry", ["cache", "registry", "pull"]),
-        (17, "", ["cache", "registry"]),
-    ],
-)
-async def test_an_older_agent_gets_only_requests_that_it_knows(monkeypatch, schema, source, asked):
-    async def ask(_, order):
-        assert not order.pull_image.HasField("container")
-        seen.append("pull" if order.HasField("pull_image") else "cache" if order.resolve_image.cached else "registry")
-        if seen[-1] not in (source, "pull"):
-            raise NotFound("no such tag", reason="ImageNotFound")
-        return "sha256:" + "1" * 64
-
-    fabric, seen = Fabric(), []
-    fabric.join("n1", info=device(spec_schema=schema))
-    fabric.put("web", service())
-    monkeypatch.setattr(image_fetching._Node, "_ask", ask)
-    fetched = await image_fetching.fetch_images(None, fabric.state, fabric.state.workloads[NAMESPACE, "web"])
-    assert (seen, fetched.obstacle is not None) == (asked, schema == 17 and not source)

@@ -2,10 +2,10 @@ import pytest
 
 from cloudless.api.v1 import log_pb2
 from cloudless.coordinator.core import schemas
-from cloudless.coordinator.core.commands import NoOp, PutWorkload, ScaleWorkload
+from cloudless.coordinator.core.commands import NoOp, ScaleWorkload
 from cloudless.coordinator.fsm.log_entry import Entry, decode, encode
-from cloudless.coordinator.fsm.registry import COMMANDS, schema_of
-from cloudless.core.spec import Metadata, SecurityContext, WorkloadSpec
+from cloudless.coordinator.fsm.registry import COMMANDS
+from cloudless.core.oldest_release import OLDEST_SCHEMA
 
 
 def test_each_field_of_the_oneof_has_exactly_one_command_and_one_apply_function():
@@ -80,7 +80,7 @@ def test_tags_are_permanent():
 
 
 def test_a_command_without_fields_survives_the_wire():
-    entry = Entry(1, "r1", 7, "system/leader", NoOp())
+    entry = Entry(OLDEST_SCHEMA, "r1", 7, "system/leader", NoOp())
     assert decode(encode(entry)) == entry
 
 
@@ -104,8 +104,3 @@ def test_decode_rejects_invalid_entries_with_the_cause(data, why):
 def test_a_number_that_does_not_fit_its_field_is_refused_before_it_is_proposed():
     with pytest.raises(ValueError, match="out of range"):
         encode(Entry(1, "", 0, "", ScaleWorkload("ns", "web", 2**31)))
-
-
-def test_user_namespace_setting_requires_schema_5():
-    own = WorkloadSpec(security_context=SecurityContext(host_users=False))
-    assert [schema_of(PutWorkload(Metadata("a"), spec)) for spec in (WorkloadSpec(), own)] == [1, 5]

@@ -37,7 +37,7 @@ def test_the_golden_log_replays_to_the_same_hashes(name):
 
 @every_log
 def test_entries_are_still_written_with_the_same_bytes(name):
-    assert golden_log.LOGS[name]() == LOGS[name]
+    assert golden_log.without_schema(golden_log.LOGS[name]()) == golden_log.without_schema(LOGS[name])
 
 
 def test_every_command_is_in_a_golden_log():

@@ -87,7 +87,6 @@ def test_a_device_of_an_app_gives_an_older_gateway_nothing_and_is_not_widened_un
     fabric.add(ANN, apps=["photos/album"], public_key=KEY, ttl_ms=1000)
     (peer,) = table.build(fabric.state, NETWORK).peers
     assert (peer.namespaces, peer.ingresses, peer.hosts) == ([], ["photos/web"], ["web.test"])
-    assert "upgraded" in gateways.too_old_for_apps(fabric.state, "pi")
     fabric.add(ANN, replace=True)
     assert fabric.peers() == [([], NOW_MS + 1000)]
     (device,) = fabric.state.table(AccessDevice).values()

@@ -137,7 +137,7 @@ class Session:
         self.sent: list[pb.ConnectResponse] = []
         self.hello = pb.Hello()
 
-    async def connected(self, *, signed: bool = True) -> None:
+    async def connected(self) -> None:
         """Runs until the stream breaks."""
         near, far = pair(64)
         serving = asyncio.ensure_future(self.hub.serve("n1", far))
@@ -165,7 +165,7 @@ class Session:
             usage=NodeUsage,
             open_channel=lambda message, stream: None,
             learn_coordinators=lambda addresses: None,
-            grants=self.node.grants if signed else None,
+            grants=self.node.grants,
             journal_refused=lambda: self.node.supervisor._journal.refused,
         )
         link = Link(near, services, on_suspicion=lambda: None)  # type: ignore[arg-type]
@@ -271,24 +271,6 @@ def test_a_coordinator_without_a_leader_renews_nothing(tmp_path: Path) -> None:
             await node.until_phase("web-1", ReplicaPhase.READY)
             assert "lease_renewal" in session.kinds()
             assert session.kinds().count("signed_assignments") == 2
-            connected.cancel()
-            await asyncio.gather(connected, return_exceptions=True)
-        await session.hub.close()
-        await store.close()
-
-    run(story)
-
-
-def test_agent_without_signature_support_gets_unsigned_assignments(tmp_path: Path) -> None:
-    async def story(loop: asyncio.AbstractEventLoop) -> None:
-        session, store = await _session(loop, tmp_path, lease_ms=120_000)
-        async with session.node.agent():
-            connected = asyncio.ensure_future(session.connected(signed=False))
-            await session.placed(store)
-            await asyncio.sleep(600)
-            assert session.node.runs() == ["web-1"]
-            assert "assignments" in session.kinds()
-            assert not {"signed_assignments", "lease_renewal"} & set(session.kinds())
             connected.cancel()
             await asyncio.gather(connected, return_exceptions=True)
         await session.hub.close()

@@ -31,7 +31,6 @@ from cloudless.core.model import (
     NodeNetwork,
     NodeState,
     NodeUsage,
-    OwnerTerms,
     PlacementDecision,
     ReplicaPhase,
     ReplicaStatus,
@@ -49,8 +48,10 @@ from cloudless.errors import (
     Unavailable,
 )
 from cloudless.resources.networkpolicy.model import NetworkPolicyRules, NetworkPolicySpec
+from cloudless.testing.control.assignments import opened
 from cloudless.testing.fakes.disk import SimDisk
 from cloudless.testing.fakes.streams import pair
+from cloudless.testing.sim import authority
 from cloudless.testing.simloop import SimClock, run
 
 CONFIG = SessionConfig(heartbeat_interval_ms=1000, heartbeat_misses=4, node_lease_ms=60_000)
@@ -78,7 +79,7 @@ class Agent:
     async def _read(self):
         with contextlib.suppress(Unavailable):
             while (message := await self.near.receive()) is not None:
-                self.received.append(message)
+                self.received.append(opened(message))
                 self.arrived.set()
 
     async def hello(self, *, device=DEVICE, skew_ms=0, catalogue=False):
@@ -157,7 +158,9 @@ class Rig:
             run_blocking=self.disk.run_blocking,
             seconds=self.disk.seconds,
         )
-        self.hub = SessionHub(self.store, self.clock, config, self.addresses, coordinator_id="c1")
+        self.hub = SessionHub(
+            self.store, self.clock, config, self.addresses, signer=authority.signer("c1"), coordinator_id="c1"
+        )
         await self.hub.start()
         return self
 
@@ -665,7 +668,7 @@ async def test_slow_reader_blocks_no_other_session(rig):
     for _ in range(3):
         message = await near.receive()
         kinds.append(message.WhichOneof("message"))
-    assert kinds == ["welcome", "assignments", "heartbeat_ack"]
+    assert kinds == ["welcome", "signed_assignments", "heartbeat_ack"]
     assert message.heartbeat_ack.sequence == 19  # one acknowledgement for all
 
 
@@ -764,20 +767,6 @@ async def test_clock_skew_is_measured_recorded_and_reported(rig):
     for sequence in range(21, 40):
         await beat(sequence, 20)
     assert rig.node().clock_skew_ms == 20
-
-
-@scenario
-async def test_owner_terms_are_omitted_until_all_coordinators_support_them(rig):
-    await rig.propose(c.AnnounceCoordinator(coordinator_id="c1", version="0.2", log_schema=2))
-    owned = dataclasses.replace(DEVICE, owner=OwnerTerms(accepting=True))
-    await Agent(rig, "n1").hello(device=owned, skew_ms=9000)
-    await rig.until_node(NodeState.READY)
-    node = rig.node()
-    assert (node.device, node.reliability, node.presence, node.clock_skew_ms) == (DEVICE, None, None, 0)
-    await rig.propose(c.AnnounceCoordinator(coordinator_id="c1", version="0.3", log_schema=3))
-    await rig.until(lambda state: state.nodes["n1"].device == owned)
-    node = rig.node()
-    assert (node.reliability.first_ready_at_ms > 0, node.clock_skew_ms) == (True, 9000)
 
 
 def test_reliability_is_recorded_periodically_and_soon_after_a_failed_start(tmp_path):

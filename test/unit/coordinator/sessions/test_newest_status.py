@@ -13,12 +13,13 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
-from cloudless.core.model import ContainerStatus, DeviceInfo, JoinToken, PlacementDecision, ReplicaPhase, ReplicaStatus
+from cloudless.core.model import DeviceInfo, JoinToken, PlacementDecision, ReplicaPhase, ReplicaStatus
 from cloudless.core.rules import defaults
 from cloudless.core.spec import Container, Metadata, ResourceAmounts, WorkloadSpec
 from cloudless.errors import Unavailable
 from cloudless.testing.fakes.disk import SimDisk
 from cloudless.testing.fakes.streams import pair
+from cloudless.testing.sim import authority
 from cloudless.testing.simloop import SimClock, run
 
 DEVICE = DeviceInfo(arch="amd64", capacity=ResourceAmounts(cpu_millis=4000, memory_bytes=2**32))
@@ -47,7 +48,7 @@ async def fabric(loop):
         c.PutWorkload(*defaults.apply(Metadata(name="web"), spec)),
     ):
         await store.propose(command, actor="user/test")
-    hub = SessionHub(store, clock, SessionConfig(), ("c1:1",), coordinator_id="c1")
+    hub = SessionHub(store, clock, SessionConfig(), ("c1:1",), signer=authority.signer("c1"), coordinator_id="c1")
     await hub.start()
     near, far = pair()
     serving = asyncio.create_task(hub.serve("n1", far))
@@ -94,34 +95,6 @@ def test_stale_status_in_the_log_is_corrected_from_the_live_session():
         settled = store.snapshot.index
         await asyncio.sleep(10)
         assert store.snapshot.index == settled, "the same status is reported repeatedly"
-        await hub.close()
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
-        await store.close()
-
-    run(story)
-
-
-def test_a_request_for_volumes_holds_back_no_report_during_an_upgrade():
-    """A manifest exported from an upgraded fabric makes a new agent request volumes."""
-
-    async def story(loop):
-        store, hub, near, tasks = await fabric(loop)
-        await store.propose(c.AnnounceCoordinator("c1", "0.1.0", 16), actor="coordinator/c1")
-        waiting = ContainerStatus("main", "waiting", "CreatingImageVolumes", requested_volumes=("/data",))
-        status = ReplicaStatus(phase=ReplicaPhase.PREPARING, containers=(waiting,))
-        report = pb.ReplicaReport(sequence=1, full=True)
-        report.replicas.add(replica_id="web-1", status=to_proto(status, StatusMessage))
-        await near.send(pb.ConnectRequest(report=report))
-        await asyncio.sleep(3)
-        assert store.snapshot.state.replicas["web-1"].status.phase is ReplicaPhase.PREPARING
-        settled = store.snapshot.index
-        await asyncio.sleep(5)
-        assert store.snapshot.index == settled
-        await store.propose(c.AnnounceCoordinator("c1", "0.2.0", 17), actor="coordinator/c1")
-        await asyncio.sleep(3)
-        assert store.snapshot.state.replicas["web-1"].status == status
         await hub.close()
         for task in tasks:
             task.cancel()

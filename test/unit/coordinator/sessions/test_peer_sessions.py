@@ -33,9 +33,11 @@ from cloudless.core.model import (
 )
 from cloudless.core.spec import Container, Metadata, ResourceAmounts, WorkloadSpec
 from cloudless.errors import FailedPrecondition, Unavailable
+from cloudless.testing.control.assignments import opened
 from cloudless.testing.fakes.disk import SimDisk
 from cloudless.testing.fakes.peers import LocalPeers, MemberView
 from cloudless.testing.fakes.streams import pair
+from cloudless.testing.sim import authority
 from cloudless.testing.simloop import SimClock, run
 from cloudless.testing.waiting import eventually
 
@@ -61,7 +63,7 @@ class Agent:
     async def _read(self):
         with contextlib.suppress(Unavailable):
             while (message := await self.near.receive()) is not None:
-                self.received.append(message)
+                self.received.append(opened(message))
                 self.arrived.set()
 
     async def _speak(self):
@@ -128,6 +130,7 @@ class Rig:
                 self.clock,
                 CONFIG,
                 lambda: self.addresses,
+                signer=authority.signer("c1"),
                 coordinator_id=name,
                 peers=self.peers[name],
                 jitter=lambda: 0.5,
@@ -503,7 +506,13 @@ async def test_restarted_coordinator_loses_no_node_despite_having_no_sessions(ri
     agent.vanish()
     await asyncio.sleep(0.5)
     rig.hubs["c2"] = SessionHub(
-        rig.views["c2"], rig.clock, CONFIG, lambda: (), coordinator_id="c2", peers=rig.peers["c2"]
+        rig.views["c2"],
+        rig.clock,
+        CONFIG,
+        lambda: (),
+        signer=authority.signer("c1"),
+        coordinator_id="c2",
+        peers=rig.peers["c2"],
     )
     await rig.hubs["c2"].start()
     await asyncio.sleep(3)

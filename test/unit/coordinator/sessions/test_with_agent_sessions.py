@@ -30,6 +30,7 @@ from cloudless.testing.buckets import put_bucket
 from cloudless.testing.fakes.disk import SimDisk
 from cloudless.testing.fakes.peers import LocalPeers, MemberView
 from cloudless.testing.fakes.streams import pair
+from cloudless.testing.sim import authority
 from cloudless.testing.simloop import SimClock, run
 
 MAINS, BATTERY, METERED = NodeUsage(power_source="mains"), NodeUsage(power_source="battery"), NodeUsage(metered=True)
@@ -56,11 +57,12 @@ class Device:
             open_channel=lambda order, stream: None,
             learn_coordinators=lambda addresses: None,
             learn_catalogue=self._learn,
+            grants=authority.grants(name),
         )
         session = Session(self._connect, services, addresses=lambda: ("any",), jitter=lambda: 0.5)
         self.task = asyncio.ensure_future(session.run())
 
-    async def assign(self, revision, assignments):
+    async def assign(self, revision, assignments, granted):
         return True
 
     def _learn(self, parts):
@@ -136,6 +138,7 @@ class Fabric:
             self.clock,
             self.config,
             (),
+            signer=authority.signer("c1"),
             coordinator_id=name,
             peers=peers,
             storage_role=lambda _: (in_use(self.store.snapshot.state), False),

@@ -10,9 +10,8 @@ from cloudless.airflow_runtime import PROJECT, layout
 from cloudless.api import rpc
 from cloudless.api.v1 import workflow_pb2
 from cloudless.api.v1.convert import to_proto
-from cloudless.core.spec_schema import SPEC_SCHEMA
 from cloudless.ctl.commands.workflow.building.workspace import for_older_image, with_workspace
-from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.errors import InvalidArgument
 from cloudless.manifest import Source, parse
 from cloudless.resources.workflow.airflow.dags import compile_dags
 from cloudless.resources.workflow.airflow.description import Dag, Description, Findings, Task
@@ -38,11 +37,10 @@ def shared(parsed):
     return {each.mount_path: each.sub_path for each in task_of(parsed).volume_mounts if each.name == layout.VOLUME}
 
 
-def lend(ctl, volume_bytes, spec_schema=SPEC_SCHEMA):
+def lend(ctl, volume_bytes):
     ctl.control.add_node("nas")
     with ctl.control.node("nas") as node:
         node.device.owner.accepting, node.device.owner.volume_bytes = True, volume_bytes
-        node.device.spec_schema = spec_schema
 
 
 def test_the_volume_is_added_only_while_it_is_missing(ctl):
@@ -72,12 +70,6 @@ def test_tasks_run_with_a_warning_where_no_node_holds_volumes(ctl, capsys):
     fitted = with_workspace(ctl.app(), compiled()[0])
     assert (len(fitted.rest), shared(fitted)) == (1, {})
     assert "tasks share no files" in capsys.readouterr().err
-
-
-def test_no_dag_is_replaced_by_one_that_the_node_of_its_files_cannot_start(ctl):
-    lend(ctl, 2**40, spec_schema=18)
-    with pytest.raises(FailedPrecondition, match="node nas is too old"):
-        with_workspace(ctl.app(), compiled()[0])
 
 
 def store(ctl, parsed):

@@ -47,12 +47,7 @@ def during_the_hold(monkeypatch: pytest.MonkeyPatch, action: Callable[[], None])
     return holds
 
 
-@pytest.mark.parametrize("older", [False, True])
-def test_a_crash_loop_is_shown_everywhere_and_does_not_fail_doctor(
-    control: Control, ctl: Ctl, replica: str, older: bool
-) -> None:
-    if older:
-        control.proxy.unimplement("ListProblems")
+def test_a_crash_loop_is_shown_everywhere_and_does_not_fail_doctor(control: Control, ctl: Ctl, replica: str) -> None:
     with control.replica(replica) as status:
         status.phase, status.reason = types_pb2.REPLICA_PHASE_STARTING, "CrashLoopBackOff"
         status.message, status.restart_count = "exited 9 times in a row", 9

@@ -1,8 +1,10 @@
 from cloudless import build
+from cloudless.coordinator.core.schemas import SCHEMA
+from cloudless.resources.document import Document
 from cloudless.testing.control import Control
 from cloudless.testing.ctl import Ctl
 
-WORKLOAD = "kind: Workload\nspec: {containers: [{name: main, image: web:1%s}]}"
+WORKLOAD = "kind: Workload\nspec: {containers: [{name: main, image: web:1}]}"
 
 
 def apply(tmp_path, body, *, schema):
@@ -14,16 +16,17 @@ def apply(tmp_path, body, *, schema):
         ]
 
 
-def test_nothing_is_sent_that_an_older_coordinator_would_drop(tmp_path):
-    outcome, calls = apply(tmp_path, WORKLOAD % ", resources: {unlimited: true}", schema=12)
+def test_nothing_is_sent_to_a_coordinator_before_the_oldest_release(tmp_path):
+    outcome, calls = apply(tmp_path, WORKLOAD, schema=18)
+    assert (outcome.code, "must pass through 0.4" in outcome.err, calls) == (1, True, ["ListCoordinators"])
+
+
+def test_nothing_is_sent_that_an_older_coordinator_would_drop(tmp_path, monkeypatch):
+    monkeypatch.setattr(Document, "required_schema", lambda _: SCHEMA + 1)
+    outcome, calls = apply(tmp_path, WORKLOAD, schema=SCHEMA)
     assert outcome.code != 0
     assert f"coordinator c1 runs version {build.version()}, which is too old for" in outcome.err
     assert calls == ["ListCoordinators"]
-
-
-def test_a_released_manifest_costs_no_call_about_schemas(tmp_path):
-    outcome, calls = apply(tmp_path, WORKLOAD % "", schema=12)
-    assert (outcome.code, calls) == (0, ["GetWorkload", "ApplyWorkloads"])
 
 
 def test_a_call_that_the_coordinator_lacks_is_named_as_version_skew(tmp_path):

@@ -89,8 +89,9 @@ for name in "jwt OpenSSL numpy aiohttp httpx psutil opentelemetry prometheus_cli
 from cloudless.client import AsyncClient, Client, FakeTasks, Worker, _writes
 from cloudless.client._calls import rpcs
 [each.descriptor for each in rpcs.rpcs().values()]
-from cloudless.api.v1 import configmap_pb2
+from cloudless.api.v1 import configmap_pb2, control_pb2
 answers = {"GetConfigMap": configmap_pb2.GetConfigMapResponse(), "PutConfigMap": configmap_pb2.PutConfigMapResponse()}
+answers["ListCoordinators"] = control_pb2.ListCoordinatorsResponse()
 text = "{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, data: {b: c}}"
 assert _writes.apply(lambda call: answers[call.method], [text], "default", app="", profiles=())
 assert not [name for name in sys.modules if name.startswith(("cloudless.coordinator", "cloudless.agent"))]
@@ -179,5 +180,5 @@ def test_an_old_coordinator_is_noticed_before_the_first_write() -> None:
     spec = {"serviceAccount": "a", "containers": [{"name": "main", "image": "web:1"}]}
     manifest = {"apiVersion": "cloudless.dev/v1", "kind": "Workload", "metadata": {"name": "a"}, "spec": spec}
     answers = {"ListCoordinators": control_pb2.ListCoordinatorsResponse(coordinators=[{"id": "c2", "schema": 13}])}
-    with pytest.raises(FailedPrecondition, match="c2 runs version unknown, which is too old"):
+    with pytest.raises(FailedPrecondition, match="c2 runs version unknown, and must pass through"):
         _writes.apply(lambda call: answers[call.method], [manifest], "default", app="", profiles=())

@@ -6,7 +6,6 @@ import pytest
 
 from cloudless.core import spec as s
 from cloudless.core.rules.validation import validate_spec
-from cloudless.core.spec_schema import needs_schema_14
 
 DATA = s.Volume("data", s.EphemeralVolume())
 
@@ -85,7 +84,3 @@ CASES = {
 def test_rule(spec: s.WorkloadSpec, problem: str) -> None:
     found = validate_spec(spec)
     assert [problem in each.message for each in found] == ([True] if problem else []), found
-
-
-def test_mount_paths_that_older_agents_refuse_need_the_new_schema() -> None:
-    assert [needs_schema_14(mounted(path)) for path in ("/data", "/data/", "/dev/x")] == [False, True, True]

@@ -3,12 +3,10 @@
 import pytest
 import yaml
 
-from cloudless.coordinator.core.commands import PutWorkload
-from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.core.model import Feature
 from cloudless.core.replacing import replace
 from cloudless.core.rules import defaults
-from cloudless.core.spec import Disruption, EphemeralVolume, Metadata, Placement, Volume
+from cloudless.core.spec import Disruption, EphemeralVolume, Placement, Volume
 from cloudless.manifest import Source, parse
 from cloudless.testing.fakes.fabric_model import Fabric, device, service
 
@@ -56,13 +54,12 @@ PLAIN = defaults.spec_of(service(disruption=Disruption(offline_grace_ms=30_000))
         ({"placement": Placement(require_limits=True)}, "containerd.memory-limit"),
     ],
 )
-def test_an_option_needs_schema_13_and_a_node_that_has_its_feature(changes, feature):
+def test_an_option_needs_a_node_that_has_its_feature(changes, feature):
     def node(available):
         others = (Feature("containerd.volumes", True), Feature("containerd.pids-limit", True))
         return replace(device(), features=(*others, Feature(feature, available, "not here")))
 
     spec = replace(PLAIN, **changes)
-    assert schema_of(PutWorkload(Metadata("web", "default"), spec)) == 13
     fabric = Fabric()
     fabric.join("without", info=node(False))
     fabric.put("plain", PLAIN)

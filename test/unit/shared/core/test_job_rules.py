@@ -4,8 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.coordinator.core.commands import PutWorkload
-from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.core.model import ReplicaPhase
 from cloudless.core.rules import defaults
 from cloudless.core.rules.validation import validate_spec
@@ -14,7 +12,6 @@ from cloudless.core.spec import (
     Completion,
     ConcurrencyPolicy,
     Container,
-    Metadata,
     MissedRuns,
     RestartPolicy,
     RestartPolicyKind,
@@ -180,9 +177,3 @@ def test_a_run_without_retries_fails_with_its_first_failure():
     fabric.advance(3_600_000)
     (run,) = fabric.runs()
     assert (run.reason, run.failed, len(starts)) == ("BackoffLimitExceeded", 1, 1)
-
-
-def test_run_without_retries_requires_its_schema():
-    once = replace(JOB, restart_policy=RestartPolicy(max_retries=NO_RETRIES))
-    metadata = Metadata("once", "default")
-    assert schema_of(PutWorkload(metadata, defaults.spec_of(JOB))) < schema_of(PutWorkload(metadata, once)) == 11

@@ -13,6 +13,7 @@ _WORDS: Final[Mapping[str, str]] = {
     "ready": "not ready",
     "cordoned": "cordoned or draining",
     "owner": "not admitted by the owner",
+    "outdated": "outdated agent (`cloudlessctl upgrade` upgrades it)",
     "pressure": "under pressure",
     "taints": "taint not tolerated",
     "selector": "node selector does not match",

@@ -15,7 +15,6 @@ from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine, snapshot
-from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.coordinator.workloads.core.reconcile import dirty_keys, reconcile
 from cloudless.coordinator.workloads.core.scheduler import Weights
 from cloudless.core.model import NodeState, RolloutAction
@@ -58,14 +57,12 @@ METADATA = Metadata("new", "default")
 def test_entry_is_unchanged_without_policies():
     put = c.PutWorkload(METADATA, service())
     assert ask(fabric(), put) is put
-    assert schema_of(put) == 1
 
 
 def test_admitted_command_records_the_revisions_it_was_checked_against():
     state = with_policy(fabric(), FEW)
     put = ask(state, c.PutWorkload(METADATA, service(replicas=3)))
     assert put.admission.policies_revision == 1000
-    assert schema_of(put) == 4
     assert applied(state, put, index=1001).result.accepted
     scale = ask(state, c.ScaleWorkload("default", "web", 3))
     assert scale.admission.workload_revision == state.workloads["default", "web"].revision

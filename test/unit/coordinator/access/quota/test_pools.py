@@ -4,13 +4,10 @@ import itertools
 
 import pytest
 
-from cloudless.coordinator.access.quotas.state import PutQuota
 from cloudless.coordinator.core.commands import AnnounceCoordinator
-from cloudless.coordinator.fsm.registry import COMMANDS
 from cloudless.coordinator.storage.buckets import state as buckets
 from cloudless.coordinator.workflows.definitions import state as workflows
 from cloudless.core.spec import Metadata
-from cloudless.resources.quota.model import QuotaSpec
 from cloudless.testing.buckets import put_bucket
 from cloudless.testing.fakes.volume_fabric import VolumeFabric
 
@@ -41,10 +38,3 @@ def test_namespace_share_is_enforced_once_all_coordinators_support_it(
     results = (fabric.apply(put(f"name-{number}", "busy")).result for number in range(20))
     assert len(list(itertools.takewhile(lambda result: result.accepted, results))) == alone
     assert fabric.apply(put("other", "other")).result.accepted == (schema == 17)
-
-
-@pytest.mark.parametrize(
-    ("name", "schema"), [("cpu", 15), ("runs", 17), ("bucket-storage", 17), ("snapshot-storage", 17)]
-)
-def test_a_quota_that_an_older_coordinator_would_ignore_needs_the_new_schema(name, schema):
-    assert COMMANDS[PutQuota].needs(PutQuota(Metadata("q"), QuotaSpec({name: "0"}))) == schema

@@ -68,7 +68,6 @@ def test_problems_give_the_position_and_never_the_value(text: str, problem: str)
 def test_audiences_immutability_and_expiry() -> None:
     secret = read(GOOD + "audiences: [billing]\nimmutable: true\nexpiresAt: 2030-01-01T01:00:00+01:00\n")
     assert (secret.audiences, secret.immutable, secret.expires_at_ms) == (("billing",), True, 1_893_456_000_000)
-    assert (secret.schema(), read(GOOD).schema()) == (15, 0)
 
 
 @pytest.mark.parametrize(

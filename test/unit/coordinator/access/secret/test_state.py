@@ -12,19 +12,17 @@ import pytest
 
 from cloudless.coordinator.access.secrets import proposals
 from cloudless.coordinator.access.secrets.encryption import Envelope
-from cloudless.coordinator.access.secrets.state import DeleteSecret, PutSecret
+from cloudless.coordinator.access.secrets.state import DeleteSecret
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine
-from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.coordinator.fsm.snapshot import decode, encode
 from cloudless.coordinator.workloads.core.assignments import may_have_data, may_have_secrets
 from cloudless.core.model import Node, NodeState, PlacementDecision, Replica, ReplicaPhase, ReplicaStatus
 from cloudless.core.rules.secret import DATA_BYTES_MAX, validate_secret
-from cloudless.core.secret import REGISTRY, SealedData, Secret, SecretRecord
+from cloudless.core.secret import REGISTRY, Secret, SecretRecord
 from cloudless.core.spec import (
-    ConfigVolume,
     EnvVar,
     EphemeralVolume,
     Metadata,
@@ -36,6 +34,7 @@ from cloudless.core.spec import (
 )
 from cloudless.errors import Corrupt
 from cloudless.identity.tokens import TokenSigner
+from cloudless.testing.earlier_rotation import rotate_master_key
 from cloudless.testing.fakes.fabric_model import service
 
 VARIABLE = EnvVar("PASSWORD", value_from=ValueSource(SecretKeyReference("db", "password")))
@@ -151,11 +150,11 @@ def test_command_sealed_for_a_stale_state_is_rejected() -> None:
     assert log.propose(late).reason == "DecidedBefore"
 
     early = proposals.put_secret(log.state, ENVELOPE, METADATA, REGISTRY, DATA)
-    rotation = proposals.rotate_master_key(log.state, ENVELOPE)
+    rotation = rotate_master_key(log.state, ENVELOPE)
     assert log.propose(rotation).accepted
     assert log.propose(early).reason == "DecidedBefore", "the command was sealed with the previous master key"
 
-    rotation = proposals.rotate_master_key(log.state, ENVELOPE)
+    rotation = rotate_master_key(log.state, ENVELOPE)
     log.propose(DeleteSecret("team", "regcred"))
     log.put()
     assert log.propose(rotation).reason == "DecidedBefore", "its key belongs to a deleted secret of the same name"
@@ -167,7 +166,7 @@ def test_a_new_master_key_wraps_every_data_key_and_leaves_the_data() -> None:
     log.put()
     log.put({**DATA, "password": b"x"}, Metadata("second", "team"))
     before = log.state.table(SecretRecord)
-    assert log.propose(proposals.rotate_master_key(log.state, ENVELOPE)).accepted
+    assert log.propose(rotate_master_key(log.state, ENVELOPE)).accepted
     for key, record in log.state.table(SecretRecord).items():
         assert record.sealed.data == before[key].sealed.data
         assert record.sealed.data_key != before[key].sealed.data_key
@@ -278,13 +277,3 @@ def test_the_last_applied_annotation_of_kubectl_is_refused_on_a_secret() -> None
     noted = Metadata("regcred", "team", {}, {"kubectl.kubernetes.io/last-applied-configuration": '{"data": {}}'})
     [found] = validate_secret(noted, REGISTRY, DATA)
     assert "contains the values in plaintext" in found.message
-
-
-def test_older_schema_refuses_data_that_it_would_drop() -> None:
-    spec = dataclasses.replace(service(), image_pull_secrets=(SecretReference("a"),))
-    assert schema_of(c.PutWorkload(METADATA, spec)) == 5
-    assert schema_of(c.PutWorkload(METADATA, service())) < 5
-    for volume in (Volume("x", secret=SecretVolume("a")), Volume("x", config=ConfigVolume({"a": ""}))):
-        assert schema_of(c.PutWorkload(METADATA, dataclasses.replace(service(), volumes=(volume,)))) == 9
-    assert schema_of(PutSecret(SECOND, SealedData(b"x", b"y"))) == 5
-    assert schema_of(c.PutWorkload(METADATA, KNOWING)) == 10

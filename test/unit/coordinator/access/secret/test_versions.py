@@ -14,9 +14,8 @@ from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.access.secrets.state import DeleteSecret
 from cloudless.coordinator.core.commands import PutWorkload
 from cloudless.coordinator.fsm import snapshot
-from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.core.containers.references import secret_names
-from cloudless.core.model import Coordinator, Feature
+from cloudless.core.model import Feature
 from cloudless.core.secret import OPAQUE, AccessToken, SecretRecord, SecretTokens, kept_versions
 from cloudless.core.spec import Metadata, SecretVolume, Volume
 from cloudless.errors import FailedPrecondition, NotFound
@@ -110,18 +109,6 @@ def test_large_secrets_lose_history_first_and_never_keep_small_ones_out(monkeypa
     assert versions(fabric, "second") == [2, 3]
     assert put(fabric, bytes(MIB), name="third") == "TooManySecrets"
     assert put(fabric, bytes(64 * 1024), name="third") == "created"
-
-
-def test_during_an_upgrade_only_the_new_features_wait():
-    fabric = Fabric()
-    fabric.state = fabric.state.with_coordinator(Coordinator("old", schema=14))
-    for value in (b"one", b"one", b"two"):
-        assert schema_of(proposed(fabric, value)) == 5
-        put(fabric, value)
-    assert (versions(fabric), snapshot_schema(fabric.state)) == ([2], 5)
-    new = ({"audiences": ["a"]}, {"immutable": True}, {"expires_at_ms": 1})
-    assert {schema_of(proposed(fabric, value, **each)) for each in new for value in (b"two", b"three")} == {15}
-    assert schema_of(proposed(fabric, bytes(MIB))) == schema_of(PutWorkload(Metadata(), consumer())) == 15
 
 
 def test_each_version_starts_one_rollout_of_the_consumers_that_ask():

@@ -1,5 +1,4 @@
 import asyncio
-import dataclasses
 from types import SimpleNamespace
 
 import pytest
@@ -7,8 +6,6 @@ import pytest
 from cloudless.agent.runtime import service_accounts
 from cloudless.agent.runtime.service_accounts import ServiceAccounts, TokenSource
 from cloudless.agent.runtime_api import Sandbox
-from cloudless.coordinator.core import schemas
-from cloudless.coordinator.core.commands import PutWorkload
 from cloudless.core.spec import Container, Metadata, WorkloadSpec
 from cloudless.errors import Unavailable
 from cloudless.resources.serviceaccount.model import ServiceAccountSpec, validate_service_account
@@ -20,11 +17,6 @@ SPEC = WorkloadSpec(containers=(Container(name="main", image="web:1"),), service
 @pytest.mark.parametrize(("role", "problems"), [("", 0), ("viewer", 0), ("operator", 0), ("admin", 1), ("Admin", 1)])
 def test_an_account_is_at_most_an_operator(role, problems):
     assert len(list(validate_service_account(Metadata("bot", "shop"), ServiceAccountSpec(role)))) == problems
-
-
-def test_a_workload_with_an_account_needs_schema_15():
-    assert schemas.of_workload(PutWorkload(spec=SPEC)) == 15
-    assert schemas.of_workload(PutWorkload(spec=dataclasses.replace(SPEC, service_account=""))) < 15
 
 
 async def test_the_token_is_renewed_through_an_outage_and_the_bundle_follows(tmp_path, monkeypatch):

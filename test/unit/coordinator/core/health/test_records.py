@@ -12,14 +12,12 @@ from hypothesis import strategies as st
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.health import online_hours, reliability
 from cloudless.coordinator.core.health import records as node_health
-from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.coordinator.sessions.reliability import ReliabilityRecorder
 from cloudless.core.model import (
     Node,
     NodePresence,
     NodeReliability,
     NodeState,
-    OwnerTerms,
     ReplicaPhase,
     ReplicaStatus,
     Severity,
@@ -224,7 +222,6 @@ def test_node_report_carries_reliability_and_presence(fabric):
     assert (steady.losses_milli, steady.updated_at_ms) == (0, now_ms)
     silent = c.ReportNode("n1", UNREACHABLE, "no heartbeat for 2400 ms")
     report = node_health.with_health(silent, fabric.state, now_ms=now_ms + 1)
-    assert schema_of(report) == 3
     assert fabric.apply(report).result.accepted
     assert fabric.state.nodes["n1"].reliability.losses_milli == 1000
     lost = node_health.with_health(c.ReportNode("n1", LOST, "gone"), fabric.state, now_ms=now_ms + 2)
@@ -239,20 +236,6 @@ def test_graceful_disconnect_is_not_counted_as_a_loss(fabric):
         c.ReportNode("n1", UNREACHABLE, "left: shutting down"), fabric.state, now_ms=fabric.now_ms + DAY_MS
     )
     assert report.reliability.losses_milli == 0
-
-
-def test_health_fields_are_omitted_while_an_older_coordinator_is_a_member(fabric):
-    older_coordinator(fabric)
-    report = c.ReportNode("n1", UNREACHABLE, "silent")
-    assert node_health.with_health(report, fabric.state, now_ms=fabric.now_ms) == report
-    assert node_health.skew_to_record(fabric.state.nodes["n1"], 9_000, fabric.state) is None
-    owned = dataclasses.replace(device(), owner=OwnerTerms())
-    assert node_health.recordable(owned, fabric.state) == device(spec_schema=0)
-
-
-def test_owner_terms_are_recorded_when_all_coordinators_support_them(fabric):
-    owned = dataclasses.replace(device(), owner=OwnerTerms())
-    assert node_health.recordable(owned, fabric.state) == owned
 
 
 def test_stale_reliability_record_is_ignored(fabric):
@@ -362,7 +345,7 @@ def test_device_cannot_set_restricted_labels():
     fabric.join("n1")
     says = {"disk": "ssd", "restricted/tier": "vault", "cloudless.dev/cost": "0", "example.com/restricted": "x"}
     told = dataclasses.replace(device(), labels=says)
-    kept = node_health.recordable(told, fabric.state)
+    kept = node_health.recordable(told)
     assert kept.labels == {"disk": "ssd", "example.com/restricted": "x"}
     assert dataclasses.replace(kept, labels=says) == told
     fabric.apply(c.ReportNode("n1", NodeState.READY, "connected", kept))

@@ -11,11 +11,11 @@ import pytest
 from cloudless.aio.clock import SystemClock
 from cloudless.config import StoreConfig
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core import versions
+from cloudless.coordinator.core import schemas, versions
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, snapshot
 from cloudless.coordinator.fsm.machine import Applied
-from cloudless.coordinator.fsm.registry import schema_of
+from cloudless.coordinator.fsm.registry import COMMANDS, schema_of
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import Coordinator, JoinToken, Severity, User
@@ -261,6 +261,14 @@ def test_state_without_coordinators_keeps_the_previous_snapshot_format() -> None
 # -- mixed versions ---------------------------------------------------------------------------------------
 
 EVENT = c.RecordEvent("cluster.tested")
+OLD, NEW = schemas.SCHEMA, schemas.SCHEMA + 1
+
+
+@pytest.fixture
+def next_schema(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Treats EVENT as a command that the next schema introduces."""
+    monkeypatch.setattr(schemas, "SCHEMA", NEW)
+    monkeypatch.setitem(COMMANDS, c.RecordEvent, dataclasses.replace(COMMANDS[c.RecordEvent], since=NEW))
 
 
 def fabric_of(**schemas: int) -> State:
@@ -278,18 +286,19 @@ def removed(state: State, name: str) -> State:
 @pytest.mark.parametrize(
     ("state", "known", "level", "schema"),
     [
-        (fabric_of(), 2, 0, 2),
-        (fabric_of(), 1, 0, 1),
-        (fabric_of(c1=2), 2, 2, 2),
-        (fabric_of(c1=2, c2=1, c3=2), 2, 1, 1),
-        (removed(fabric_of(c1=2, c2=1, c3=2), "c2"), 2, 2, 2),
-        (fabric_of(c1=3, c2=3), 2, 3, 2),
+        (fabric_of(), NEW, 0, NEW),
+        (fabric_of(), OLD, 0, OLD),
+        (fabric_of(c1=NEW), NEW, NEW, NEW),
+        (fabric_of(c1=NEW, c2=OLD, c3=NEW), NEW, OLD, OLD),
+        (removed(fabric_of(c1=NEW, c2=OLD, c3=NEW), "c2"), NEW, NEW, NEW),
+        (fabric_of(c1=NEW + 1, c2=NEW + 1), NEW, NEW + 1, NEW),
     ],
 )
+@pytest.mark.usefixtures("next_schema")
 def test_level_is_the_schema_that_all_members_support(state: State, known: int, level: int, schema: int) -> None:
     assert versions.level(state) == level
     assert versions.schema_of_all(state, known=known) == schema
-    assert (held_back(EVENT, state, known=known) is None) is (schema >= 2)
+    assert (held_back(EVENT, state, known=known) is None) is (schema >= NEW)
     assert held_back(c.NoOp(), state, known=known) is None
 
 
@@ -297,13 +306,14 @@ def held_back(command: c.Command, state: State, **known: int) -> FailedPrecondit
     return versions.refusal(command, state, needed=schema_of(command), **known)
 
 
+@pytest.mark.usefixtures("next_schema")
 def test_refusal_names_the_outdated_coordinator() -> None:
-    refused = held_back(EVENT, fabric_of(c1=2, c2=1, c3=1))
+    refused = held_back(EVENT, fabric_of(c1=NEW, c2=OLD, c3=OLD), known=NEW)
     assert refused is not None
     assert refused.reason == "UpgradeNotFinished"
-    assert "coordinator c2 still runs version 1.1" in refused.message
+    assert f"coordinator c2 still runs version 1.{OLD}" in refused.message
     assert "upgrade coordinator c2" in refused.remedy
-    own = held_back(EVENT, fabric_of(c1=2), known=1)
+    own = held_back(EVENT, fabric_of(c1=NEW), known=OLD)
     assert own is not None
     assert "this coordinator" in own.message
 
@@ -313,6 +323,13 @@ def test_foundation_commands_are_never_held_back() -> None:
     made = c.CreateToken(JoinToken("j", coordinator_id="c3", max_uses=1))
     for command in (announce("c1"), enroll("c3"), c.RemoveCoordinator("c2"), made):
         assert held_back(command, state, known=1) is None
+
+
+def test_nothing_but_the_way_out_is_proposed_at_a_level_before_the_oldest_release() -> None:
+    state = fabric_of(c1=OLD, c2=18)
+    assert held_back(c.NoOp(), state) is not None
+    assert held_back(c.RemoveCoordinator("c2"), state) is None
+    assert held_back(c.NoOp(), removed(state, "c2")) is None
 
 
 class Member:
@@ -346,8 +363,9 @@ def commit(members: list[Member], data: bytes) -> None:
     assert answers.pop().accepted
 
 
+@pytest.mark.usefixtures("next_schema")
 def test_an_upgrade_one_member_after_the_other() -> None:
-    members = [Member(name, 1) for name in ("c1", "c2", "c3")]
+    members = [Member(name, OLD) for name in ("c1", "c2", "c3")]
     for member in members:
         commit(members, member.entry(member.announcement()))
     for member in members:
@@ -355,19 +373,20 @@ def test_an_upgrade_one_member_after_the_other() -> None:
             with pytest.raises(FailedPrecondition) as caught:
                 proposer.entry(EVENT)
             assert caught.value.reason == "UpgradeNotFinished"
-        member.restart(2)
+        member.restart(NEW)
         commit(members, member.entry(member.announcement()))
     for proposer in members:
         commit(members, proposer.entry(EVENT))
     assert len({snapshot.state_hash(member.state) for member in members}) == 1
     assert [event.type for event in members[0].state.events].count("cluster.tested") == 3
-    members[2].restart(1)
+    members[2].restart(OLD)
     back = members[2].apply(members[2].entry(members[2].announcement()))
     assert back.result.reason == "CoordinatorTooOld", "the log has entries that the older version cannot apply"
 
 
+@pytest.mark.usefixtures("next_schema")
 def test_members_diverge_without_the_version_gate() -> None:
-    new, old = Member("c1", 2), Member("c2", 1)
+    new, old = Member("c1", NEW), Member("c2", OLD)
     for member in (old, new):
         commit([new, old], member.entry(member.announcement()))
     data = log_entry.encode(log_entry.Entry(2, "", 1, "c1", EVENT))
@@ -407,16 +426,17 @@ def test_a_machine_that_is_older_than_the_log_stops() -> None:
     assert removed.result.accepted
 
 
+@pytest.mark.usefixtures("next_schema")
 async def test_the_store_asks_before_it_proposes(tmp_path: Path) -> None:
     store: Store[State] = await Store.open(
         tmp_path,
-        machine=FabricMachine("test.local"),
+        machine=FabricMachine("test.local", schema=NEW),
         clock=SystemClock(),
         config=StoreConfig(engine="single"),
         member="c1",
     )
     try:
-        for name, schema in (("c2", 1), ("c1", 2)):
+        for name, schema in (("c2", OLD), ("c1", NEW)):
             await store.propose(announce(name, schema=schema), actor=f"coordinator/{name}")
         before = store.snapshot.index
         with pytest.raises(FailedPrecondition) as caught:
@@ -425,7 +445,7 @@ async def test_the_store_asks_before_it_proposes(tmp_path: Path) -> None:
             "the refused command is not in the log"
         )
         assert "coordinator c2" in caught.value.message
-        await store.propose(announce("c2", version="2.0"), actor="coordinator/c2")
+        await store.propose(announce("c2", version="2.0", schema=NEW), actor="coordinator/c2")
         assert (await store.propose(EVENT, actor=ALICE)).accepted
     finally:
         await store.close()

@@ -15,8 +15,7 @@ from cloudless.coordinator.core.dedup_horizon import TRANSIT_S, IndexTimeline
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine
-from cloudless.coordinator.wal.machine import FabricMachine
-from cloudless.core.model import Coordinator, Event
+from cloudless.core.model import Event
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.testing.fakes.fabric_model import service
@@ -84,19 +83,6 @@ def test_plan_results_are_not_cached_once_all_members_support_that(schema: int) 
     for number in range(10):
         log.apply(c.ApplyPlan("default", "web"), f"plan-{number}")
     assert ("once" in log.state.results) is (schema == schemas.REPEATS_SCHEMA)
-
-
-def test_since_index_requires_its_schema() -> None:
-    entry = log_entry.Entry(schemas.REPEATS_SCHEMA, "r", 1, "a", c.NoOp(), since_index=5)
-    data = log_entry.encode(entry)
-    assert log_entry.decode(data) == entry
-    with pytest.raises(ValueError, match="schema"):
-        log_entry.decode(data, known=schemas.REPEATS_SCHEMA - 1)
-    machine = FabricMachine("test.local")
-    for schema, written in ((schemas.REPEATS_SCHEMA - 1, 0), (schemas.REPEATS_SCHEMA, 5)):
-        state = State.empty("test.local").with_coordinator(Coordinator("c9", schema=schema))
-        data = machine.entry(c.NoOp(), state=state, actor="a", request_id="r", issued_at_ms=1, since_index=5)
-        assert log_entry.decode(data).since_index == written
 
 
 # -- log index at the time of a request -------------------------------------------------------------------

@@ -171,11 +171,9 @@ def test_only_the_node_that_moves_into_a_subnet_gets_another(fabric):
     assert report(fabric, "a").subnets == ("10.160.2.0/24",)
 
 
-@pytest.mark.parametrize(("schema", "kept"), [(17, ()), (18, ("10.160.0.1/32",))])
-def test_only_valid_host_networks_in_the_range_are_stored(fabric, schema, kept):
-    fabric.apply(c.AnnounceCoordinator("c1", "0.3.0", schema))
+def test_only_valid_host_networks_in_the_range_are_stored(fabric):
     told = NodeEndpoints(host_networks=["192.168.1.0/24", "nonsense", "::/0", "10.160.0.1/24", "10.160.0.1/32"])
-    assert places.report(fabric.state, "a", told, replicas=REPLICAS, seen="").host_networks == kept
+    assert places.report(fabric.state, "a", told, replicas=REPLICAS, seen="").host_networks == ("10.160.0.1/32",)
 
 
 def crowded(nodes):

@@ -6,7 +6,6 @@ import pytest
 
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import lifecycle, schemas
-from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.coordinator.workloads.core.assignments import assignments_for
 from cloudless.core.model import (
     ContainerStatus,
@@ -152,8 +151,6 @@ def test_replicas_of_two_workloads_or_of_older_entries_never_share_a_host_port()
     for name in ("p", "q"):
         fabric.put(name, with_port())
     entry = plan(planned("p-1", "a"), planned("p-2", "a"), workload="p")
-    assert schema_of(entry) == 1
-    assert schema_of(dataclasses.replace(entry, replicas=tuple(sharing(*entry.replicas)))) == 3
     fabric.apply(entry)
     assert [fabric.state.replicas[f"p-{n}"].node_id for n in (1, 2)] == ["a", ""]
     assert places(fabric, "q") == []

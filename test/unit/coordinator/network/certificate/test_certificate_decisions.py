@@ -11,7 +11,7 @@ from cloudless.core.secret import Secret
 
 MINUTE, HOUR, DAY = 60_000, 3_600_000, 86_400_000
 CA, HOST = "https://ca.example/dir", "photos.example.org"
-ISSUERS = Issuers("root", FabricNames(), CA, True, ("a", "b"))
+ISSUERS = Issuers("root", FabricNames(), CA, True, ("a", "b"), ask_renewal_at_ms={HOST: 2**60})
 WANTED = Wanted("default", "photos", "acme")
 NEW = HostCertificate(HOST)
 ISSUED = HostCertificate(HOST, "default", "photos", "acme", StoredCertificate("acme", CA, "01", 0, 90 * DAY, 60 * DAY))

@@ -20,7 +20,6 @@ ISSUERS = Issuers(
     dns_domains={"example.org": "dns"},
     dns_secrets={"dns": Secret()},
     ask_renewal_at_ms={HOST: 2**60},
-    upgraded=True,
 )
 
 
@@ -76,10 +75,9 @@ def test_the_longest_domain_applies(host, domain):
     assert records.domain_of(host, ("example.org", "home.example.org")) == domain
 
 
-def test_an_order_for_the_other_challenge_is_replaced_once_all_coordinators_are_upgraded():
+def test_an_order_for_the_other_challenge_is_replaced():
     record = HostCertificate("example.org", order=AcmeOrder(CA, "url", "token"))
     assert next_step(record, WANTED, ISSUERS, now_ms=1).action is Action.ORDER
-    assert "too old" in next_step(record, WANTED, replace(ISSUERS, upgraded=False), now_ms=1).record.problem
 
 
 def test_no_failure_keeps_an_order_beyond_a_day():

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cloudless.coordinator.core.commands import AnnounceCoordinator, DeleteWorkload, PutWorkload, ReportNode
+from cloudless.coordinator.core.commands import DeleteWorkload, PutWorkload, ReportNode
 from cloudless.coordinator.metrics.volume_snapshots import samples
 from cloudless.coordinator.volumes.core.checks import check_of
 from cloudless.coordinator.volumes.core.schedules import followers, policy_of
@@ -192,11 +192,7 @@ def test_a_check_follows_its_volume_and_ends_with_its_snapshot(fabric):
     assert check(fabric).snapshot not in ("", name)
 
 
-@pytest.mark.parametrize("older", ["agent", "coordinator"])
-def test_no_check_begins_with_an_older_release(fabric, older):
-    if older == "agent":
-        fabric.do(ReportNode("a", NodeState.READY, "connected", snapshotter()))
-    else:
-        fabric.do(AnnounceCoordinator("c1", "0.1.0", 16))
+def test_no_check_begins_on_a_node_without_that_feature(fabric):
+    fabric.do(ReportNode("a", NodeState.READY, "connected", snapshotter()))
     fabric.declare("data", VolumeSpec(GIB, "a", SnapshotPolicy("@daily")))
     assert (len(taken(fabric)), check(fabric)) == (1, None)

@@ -9,7 +9,6 @@ from datetime import datetime
 import pytest
 from msgspec.structs import replace
 
-from cloudless.coordinator.core import versions
 from cloudless.coordinator.workflows.api import views
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.testing.workflow.triggers import Triggered, triggered
@@ -56,14 +55,3 @@ async def test_a_called_run_has_the_date_of_its_scheduled_caller(fabric: Trigger
     await fabric.put("w", scheduled("Pacific/Honolulu", caller, suspend=False))
     await asyncio.sleep(70)
     assert [date_of(fabric, run.id) for run in await fabric.runs("child")] == ["2027-01-14"]
-
-
-@triggered
-async def test_a_run_that_an_older_member_may_advance_keeps_the_utc_date(
-    fabric: Triggered, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    await fabric.put("w", scheduled("Pacific/Honolulu"))
-    with monkeypatch.context() as patch:
-        patch.setattr(versions, "schema_of_all", lambda *_, **__: 16)
-        during = await fabric.start("w")
-    assert [date_of(fabric, each) for each in (during, await fabric.start("w"))] == ["2027-01-15", "2027-01-14"]

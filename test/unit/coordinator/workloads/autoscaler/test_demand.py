@@ -2,8 +2,6 @@
 
 import pytest
 
-from cloudless.coordinator.fsm.registry import schema_of
-from cloudless.coordinator.workloads.autoscalers.state import PutAutoscaler
 from cloudless.coordinator.workloads.core.autoscaling.behavior import History
 from cloudless.coordinator.workloads.core.autoscaling.decision import Sample, decide
 from cloudless.coordinator.workloads.core.autoscaling.demand import Demand
@@ -64,8 +62,3 @@ def test_the_count_follows_the_demand(metric, demand, ready, count, text):
 )
 def test_invalid_metrics(metric, key):
     assert [each.path for each in validate_autoscaler(METADATA, spec_with(metric))] == [f"spec.metrics[0].{key}"]
-
-
-def test_an_older_leader_never_sees_these_metrics():
-    metrics = (REQUESTS, STEPS, AutoscalerMetric("cpu", average="1"))
-    assert [schema_of(PutAutoscaler(METADATA, spec_with(each))) for each in metrics] == [17, 17, 14]

@@ -11,12 +11,10 @@ import pytest
 from cloudless.agent.state.config_maps import ReceivedConfigMaps
 from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import session_pb2 as pb
-from cloudless.coordinator.access.secrets.state import PutSecret
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine
-from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.coordinator.sessions.config_map_transfer import PART_BYTES
 from cloudless.coordinator.workloads.config_maps import state as stored
 from cloudless.coordinator.workloads.config_maps.state import DeleteConfigMap, PutConfigMap
@@ -24,7 +22,6 @@ from cloudless.coordinator.workloads.core.assignments import assignments_for, ma
 from cloudless.core import spec as s
 from cloudless.core.model import Assignment, ConfigMapData, Node, NodeState, Replica
 from cloudless.core.replacing import replace
-from cloudless.core.secret import Secret
 from cloudless.errors import Unauthenticated
 from cloudless.resources.configmap.model import ConfigMapSpec, validate_config_map
 from cloudless.testing.fakes.fabric_model import service
@@ -122,10 +119,6 @@ def test_a_node_may_read_the_secrets_of_env_from_and_projected_volumes() -> None
     volume = s.Volume("all", projected=s.ProjectedVolume(secrets=(s.SecretVolume("b"),)))
     log.run("web", "n1", volumes=(volume,), env_from=sources)
     assert [may_have_data(log.state, "n1", namespace="team", name=name) for name in "abc"] == [True, True, False]
-
-
-def test_only_a_secret_with_a_dotted_name_needs_the_new_schema() -> None:
-    assert [schema_of(PutSecret(Secret(s.Metadata(name, "team")))) for name in ("tls", "example.com")] == [5, 14]
 
 
 def test_a_session_sends_each_content_once_in_small_parts_and_signs_it(tmp_path: Path) -> None:

@@ -182,9 +182,3 @@ def test_a_running_replica_is_never_stopped_and_disproves_the_record():
     fleet.settle()
     assert fleet.replicas("web") == [replica]
     assert not fleet.state.workloads[NAMESPACE, "web"].history[-1].missing_platforms
-
-
-def test_nothing_is_recorded_beside_an_older_coordinator():
-    fleet = Fleet(a=ARM, b=AMD, schema=17)
-    fleet.deploy(service(replicas=2))
-    assert fleet.places("web") == ["a", "b"]

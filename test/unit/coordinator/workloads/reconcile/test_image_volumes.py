@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest import mock
+
 import pytest
 
 from cloudless.agent.runtime.containerd.volumes.image_volumes import with_kept
@@ -154,9 +156,9 @@ def test_without_enough_disk_the_service_still_runs(lent: int) -> None:
 
 
 def test_a_service_of_an_earlier_release_is_left_alone_until_it_changes() -> None:
-    fabric = Nodes("a", schema=16)
-    fabric.up("one")
-    fabric.apply(c.AnnounceCoordinator("c1", "2", SCHEMA), actor="coordinator/c1")
+    fabric = Nodes("a")
+    with mock.patch("cloudless.coordinator.rpc.services.workload.workloads._gets_image_volumes", return_value=False):
+        fabric.up("one")  # as release 0.1 stored it
     assert (fabric.up("one"), fabric.mounted()) == ("unchanged", [{}])
     fabric.up("one-b")
     kept = fabric.mounted()

@@ -5,7 +5,6 @@ import pytest
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.health.liveness import ALONE, Contact, fell_silent_alone
 from cloudless.coordinator.core.health.records import with_health
-from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.core.model import NodeState
 from cloudless.core.rules import defaults
 from cloudless.core.spec import AUTO, Disruption, WorkloadType
@@ -138,17 +137,6 @@ def test_switching_to_auto_replaces_no_replica():
     fabric.settle()
     assert fabric.state.workloads[NAMESPACE, "web"].spec.disruption.offline_grace_ms == AUTO
     assert fabric.replicas("web") == before
-
-
-@pytest.mark.parametrize(("schema", "recorded"), [(12, False), (13, True)])
-def test_absences_are_recorded_once_every_coordinator_understands_them(schema, recorded):
-    fabric = fabric_of("ab")
-    assert fabric.apply(c.AnnounceCoordinator("c1", "1", schema), actor="coordinator/c1").result.accepted
-    report(fabric, "a", UNREACHABLE)
-    fabric.advance(SECOND)
-    command = with_health(c.ReportNode("a", READY), fabric.state, now_ms=fabric.now_ms)
-    assert bool(command.reliability.short_absences_milli) is recorded
-    assert schema_of(command) == (13 if recorded else 3)
 
 
 @pytest.mark.parametrize(

@@ -6,16 +6,13 @@ import itertools
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.dry_run import DryRun
-from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.coordinator.workloads.core.reconcile import dirty_keys, reconcile
 from cloudless.coordinator.workloads.core.reconcile.rebalance import LOOK_EVERY_MS, STAYS_MS
 from cloudless.coordinator.workloads.core.scheduler import Weights
 from cloudless.coordinator.workloads.core.scheduler.rebalance import MARGIN, better_place
 from cloudless.core.model import (
-    Coordinator,
     DeviceClass,
     NodeState,
     NodeUsage,
@@ -414,16 +411,6 @@ def test_no_move_while_the_workload_is_unsettled(disturb):
     assert not begins(web)
 
 
-def test_no_move_while_an_older_coordinator_is_a_member(crowded):
-    old = Coordinator("old", "0.9", schema=2)
-    crowded.fabric.state = crowded.fabric.state.with_coordinator(old)
-    crowded.fabric.advance(10 * MINUTE)
-    assert crowded.moves == []
-    crowded.fabric.state = crowded.fabric.state.with_coordinator(dataclasses.replace(old, schema=schemas.SCHEMA))
-    crowded.fabric.advance(10 * MINUTE)
-    assert crowded.moves == [("a", "b")]
-
-
 def test_forecast_ignores_rebalancing_and_terminates(monkeypatch):
     # validating hundreds of replicas after each entry is too slow
     monkeypatch.setattr(State, "validate", lambda state: None)
@@ -568,7 +555,6 @@ def test_invalid_move_plan_changes_nothing(crowded):
     def propose(replaces, node_id="b", *, generation=1, replica_id="web-new01"):
         planned = c.PlannedReplica(replica_id, generation, decision(node_id), replaces=replaces)
         plan = c.ApplyPlan(*KEY, replicas=(planned,))
-        assert schema_of(plan) == 3
         return fabric.apply(plan).result.changed
 
     assert propose("nobody") == "unchanged"

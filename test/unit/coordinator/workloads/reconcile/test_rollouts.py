@@ -11,7 +11,6 @@ from cloudless.coordinator.workloads.core.records import rollouts
 from cloudless.coordinator.workloads.core.scheduler import Weights
 from cloudless.coordinator.workloads.core.views import workload_view
 from cloudless.core.model import (
-    Coordinator,
     NodeState,
     OwnerTerms,
     ReplicaPhase,
@@ -136,15 +135,6 @@ def test_plan_older_than_a_pause_is_ignored():
     assert late.result.changed == "unchanged"
     web.fabric.settle()
     assert (web.of(1), web.of(2)) == (4, 0)
-
-
-def test_rollout_progress_is_not_recorded_while_an_older_coordinator_is_a_member():
-    web = Web(Rollout(ROLLING, 1))
-    before = web.progress
-    web.fabric.state = web.fabric.state.with_coordinator(Coordinator("old", schema=2))
-    web.put("web:2")
-    assert web.of(2) == 4
-    assert web.progress == before
 
 
 def test_serving_generation_is_stable_when_no_rollout_was_recorded():

@@ -90,7 +90,7 @@ def test_it_wakes_for_a_new_version_an_older_agent_and_the_removal_of_its_settin
     assert fabric.phase_of("web") is WorkloadPhase.PROGRESSING
     assert "has changed" in groups.why_wake(fabric.group("web"))
     node = fabric.state.nodes["b"]
-    fabric.state = fabric.state.with_node(replace(node, device=replace(node.device, spec_schema=16)))
+    fabric.state = fabric.state.with_node(replace(node, device=replace(node.device, agent_version="0.3.0")))
     assert "upgrade it" in groups.why_wake(fabric.group("web"))
     fabric.put("web", service())
     assert groups.why_wake(fabric.group("web")) == "it no longer sleeps"

@@ -6,8 +6,6 @@ import pytest
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.fabric_time import ClockStability
-from cloudless.coordinator.fsm import log_entry
-from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.coordinator.workloads.core.reconcile.cron import SURE_MS
 from cloudless.core.model import Coordinator, NodeState, ReplicaPhase, ReplicaStatus, RolloutPhase, RunPhase
 from cloudless.core.replacing import replace
@@ -248,24 +246,3 @@ def test_a_clock_that_is_behind_for_a_while_repeats_no_runs():
     fabric.advance(SECOND)
     dues = [run.scheduled_at_ms for run in fabric.runs()]
     assert len(dues) == len(set(dues)) == 6  # the first run, plus one for each of the five elapsed minutes
-
-
-def test_cron_is_not_set_back_while_an_older_coordinator_is_a_member():
-    fabric = cron_decided_ahead()
-    old = Coordinator("c9", schema=schemas.SET_BACK_SCHEMA - 1)
-    fabric.state = fabric.state.with_coordinator(old)
-    fabric.set_clock(-48 * HOUR)
-    fabric.advance(HOUR)
-    assert fabric.state.workloads[WORK].last_run == 1
-    fabric.state = fabric.state.with_coordinator(Coordinator("c9", schema=schemas.SCHEMA))
-    fabric.advance(SURE_MS + 5 * MINUTE)
-    assert fabric.state.workloads[WORK].last_run >= 5
-
-
-def test_cron_set_back_requires_its_schema():
-    command = c.ApplyPlan(*WORK, scheduled_until_ms=-5)
-    assert schema_of(command) == schemas.SET_BACK_SCHEMA
-    data = log_entry.encode(log_entry.Entry(schemas.SCHEMA, "", 1, "a", command))
-    assert log_entry.decode(data).command == command
-    with pytest.raises(ValueError, match="schema"):
-        log_entry.decode(data, known=schemas.SET_BACK_SCHEMA - 1)

@@ -9,7 +9,6 @@ from cloudless.coordinator.workloads.core.scheduler import Weights, place
 from cloudless.coordinator.workloads.core.scheduler.explanations.explain import NODE_IDS_STORED, compact
 from cloudless.coordinator.workloads.core.scheduler.filters import tolerates
 from cloudless.core.model import (
-    Coordinator,
     Feature,
     FilterRejection,
     NodeState,
@@ -322,16 +321,6 @@ def test_host_ports_are_shared_by_the_replicas_of_a_workload_where_nodes_can():
     assert [(r.filter, r.reason) for r in other.rejections] == [("host_ports", "host port 8080/TCP is taken")]
     process = with_container(PROCESS, ports=port)
     assert [d.node_id for d in decide(fabric, process, 1, "web2")] == [""]
-
-
-def test_host_ports_are_not_shared_while_a_coordinator_would_not_understand_it():
-    fabric = Fabric()
-    fabric.join("a", info=sharing_device())
-    shared = with_container(ports=(ContainerPort("http", 80, Protocol.TCP, 8080),))
-    fabric.state = fabric.state.with_coordinator(Coordinator("c1", schema=2))
-    assert [d.node_id for d in decide(fabric, shared, 2)] == ["a", ""]
-    fabric.state = fabric.state.with_coordinator(Coordinator("c1", schema=3))
-    assert [d.node_id for d in decide(fabric, shared, 2)] == ["a", "a"]
 
 
 def test_host_ports_of_processes_are_never_shared():

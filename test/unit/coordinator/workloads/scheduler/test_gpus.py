@@ -6,7 +6,6 @@ import pytest
 
 from cloudless.coordinator.access.policies.state import PutPolicy
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.health.records import recordable
 from cloudless.coordinator.workloads.core.scheduler import Weights
 from cloudless.coordinator.workloads.core.scheduler.explanations.suggestions import would_fit_if
 from cloudless.core.model import NodeState, OwnerTerms
@@ -120,12 +119,6 @@ def test_the_explanation_covers_every_node():
         ("shared", "a"),
         ("priority", "a"),
     ]
-
-
-def test_gpus_are_not_recorded_while_a_coordinator_would_drop_them():
-    fabric = Fabric()
-    fabric.apply(c.AnnounceCoordinator("old", "0.1.0", 16))
-    assert recordable(info(8), fabric.state).cdi_devices == ()
 
 
 def test_preemption_stops_only_the_users_of_a_suitable_gpu():

@@ -5,13 +5,11 @@ from dataclasses import replace
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core import schemas
-from cloudless.coordinator.core.health.records import recordable
 from cloudless.coordinator.network.policies.state import PutNetworkPolicy
 from cloudless.coordinator.workloads.core.records.resources import fragment_of, host_ports_of
 from cloudless.coordinator.workloads.core.scheduler import Weights
 from cloudless.coordinator.workloads.core.scheduler.explanations.suggestions import would_fit_if
-from cloudless.core.model import Coordinator, Feature, OwnerTerms
+from cloudless.core.model import Feature, OwnerTerms
 from cloudless.core.rules.validation import validate_spec
 from cloudless.core.spec import (
     Affinity,
@@ -64,22 +62,6 @@ def test_new_fields_wait_for_an_agent_that_knows_them():
     fabric.apply(c.ReportNode("old", device=device()))
     fabric.settle()
     assert fabric.places("web") == ["old"]
-
-
-@pytest.mark.parametrize(
-    "new",
-    [
-        device(),
-        replace(device(spec_schema=0), owner=OwnerTerms(volume_bytes=1)),
-        replace(device(spec_schema=0), owner=OwnerTerms(host_paths=("/srv",))),
-        replace(device(spec_schema=0), owner=OwnerTerms(devices=("/dev/fuse",))),
-    ],
-)
-def test_new_device_fields_stay_out_of_the_log_until_all_coordinators_know_them(fabric, new):
-    assert schemas.of_node_report(c.ReportNode("a", device=new)) == 14
-    assert recordable(new, fabric.state) == new
-    mixed = fabric.state.with_coordinator(Coordinator("old", schema=13))
-    assert schemas.of_node_report(c.ReportNode("a", device=recordable(new, mixed))) <= 13
 
 
 def test_a_host_path_needs_its_owners_consent():

@@ -8,10 +8,9 @@ from cloudless.errors import InvalidArgument
 from cloudless.testing.workflow.manifests import JOB, WORKER, parsed, workflow
 from cloudless.testing.workflow.workflows import drive
 from cloudless.workflow.engine import limits
-from cloudless.workflow.engine.advance import advance
 from cloudless.workflow.engine.model import events
 from cloudless.workflow.engine.model.history import Type
-from cloudless.workflow.engine.model.run import Failure, Role, task_input
+from cloudless.workflow.engine.model.run import Role, task_input
 from cloudless.workflow.engine.payloads import large_inputs
 from cloudless.workflow.engine.values.large import Reference
 
@@ -45,12 +44,6 @@ def test_a_failed_item_stops_no_running_one(fail_fast, running):
     for _ in running:
         run.complete("a")
     assert run.phase == "Failed"
-
-
-def test_a_failed_item_ends_the_step_while_a_coordinator_could_forget_it():
-    run = drive(workflow(THREE))
-    event = events.Fail(run.token("a").id, 1, Failure("Boom"))
-    assert advance(run.graph, run.run, event, run.runs.now_ms, upgraded=False).run.header.phase == "Failed"
 
 
 def test_a_caught_error_does_not_hide_an_earlier_one():
