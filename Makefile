@@ -35,11 +35,11 @@ demo-down: ## Remove everything that `make demo` made
 	@scripts/setup
 	@$(PY) -m cloudless.dev.demo down
 
-test: ## Lint, the fast tests and, as root, one real fabric [ALL=1: the whole gate] [ONLY="lint fast slow fabrics"] [COVERAGE=1] [CONTAINERD=1.6|1.7|2]
-	@scripts/setup --dev --system $(if $(filter-out 0,$(ALL))$(CI)$(filter slow fabrics,$(ONLY)),,--quick)
+test: ## Lint, the fast tests and, as root, one real fabric [ALL=1: the whole gate] [ONLY="lint fast slow installs fabrics"] [COVERAGE=1] [CONTAINERD=1.6|1.7|2]
+	@scripts/setup --dev --system $(if $(filter-out 0,$(ALL))$(CI)$(filter slow installs fabrics,$(ONLY)),,--quick)
 	@scripts/test $(if $(ONLY),--only $(ONLY))
 
-test-hosts: setup-dev ## Other hosts: QEMU guests, gVisor, booted fleets, the oldest Python (root) [ONLY="PART..."; see scripts/test-hosts]
+test-hosts: setup-dev ## Other hosts: QEMU guests, gVisor, booted fleets, Python 3.15 (root) [ONLY="PART..."; see scripts/test-hosts]
 	@scripts/test-hosts $(ONLY)
 
 release: ## Build and sign a release in dist/latest: bundles, wheel, sdist, SBOM [ARCH="amd64 arm64"]

@@ -59,7 +59,7 @@ with (
     from cloudless.config import CoordinatorConfig, load
     from cloudless.coordinator.assembly import Coordinator
     from cloudless.coordinator.wal import gc_tuning
-    from cloudless.errors import CloudlessError, Corrupt, Internal, InvalidArgument
+    from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition, Internal, InvalidArgument
     from cloudless.host import malloc_tuning
     from cloudless.host.file_errors import explained
     from cloudless.observe import exporting
@@ -89,6 +89,7 @@ def run(argv: Sequence[str], environment: Mapping[str, str]) -> int:
         config = load(CoordinatorConfig, PROGRAM, argv, environment, about=ABOUT, check=_check)
         logs.configure(config.log, "coordinator")
         stop_tracing = exporting.configure(config.tracing, PROGRAM, environment, instance=config.id)
+        _borrow_expression_libraries()
     except CloudlessError as error:
         _say(f"{PROGRAM}: {error}")
         return exit_code(error)
@@ -129,6 +130,24 @@ def _warn_of_little_memory(memory_mib: int) -> None:
             cause=f"this device has {memory_mib}Mi of memory; beside apps or a bucket under load, writes can stall",
             remedy="run the coordinator on a device with 1Gi, or the apps and buckets on another node",
         )
+
+
+def _borrow_expression_libraries() -> None:
+    """On a Python for which CEL has no wheels, takes it from another. Raises FailedPrecondition: without it, this
+    coordinator would fail the runs and policies that others evaluate."""
+    if sys.version_info < (3, 15):
+        return
+    from cloudless.coordinator.access.core.policy import cel
+    from cloudless.host import expression_libraries
+    from cloudless.workflow.expressions.cel import syntax
+
+    with expression_libraries.borrowed():
+        try:
+            syntax.environment()
+            cel.scope_of({})
+        except ValueError as error:
+            remedy = "install the coordinator on Python 3.14, or use `cloudlessctl start`"
+            raise FailedPrecondition(str(error), reason="FeatureMissing", remedy=remedy) from None
 
 
 def _allow_many_connections() -> None:

@@ -20,6 +20,7 @@ from packaging.utils import canonicalize_name
 from cloudless.batch.model import MapOptions
 from cloudless.batch.software import packages, programs, targets
 from cloudless.dask.project import Project
+from cloudless.host import extras
 
 SERIES: Final = f"{sys.version_info.major}.{sys.version_info.minor}"
 _TOP_LEVEL: Final = re.compile(r"^(\w+)(?:/|\s*$|(?:\.[\w-]+)?\.(?:py|so|pyd),)", re.MULTILINE)
@@ -107,7 +108,7 @@ def _pinned(lines: Iterable[str]) -> tuple[str, ...]:
             found[line] = None
             continue
         name = canonicalize_name(requirement.name)
-        if name == "cloudless" or (requirement.marker and not requirement.marker.evaluate(_LINUX)):
+        if name in extras.DISTRIBUTIONS or (requirement.marker and not requirement.marker.evaluate(_LINUX)):
             continue
         try:
             installed = metadata.distribution(name)

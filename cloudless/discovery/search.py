@@ -40,7 +40,7 @@ async def search(
         if choice.LOCALHOST in methods:
             await verify_all(choice.on_localhost(known))
         if choice.MDNS in methods and choice.any_on_lan(known) and not enough.is_set():
-            with contextlib.suppress(OSError):  # this machine cannot use multicast
+            with contextlib.suppress(OSError, ModuleNotFoundError):  # no multicast, or no zeroconf
                 mdns = await asyncio.to_thread(importlib.import_module, "cloudless.discovery.mdns")
                 await verify_all(await mdns.query(choice.fabric_tags(credentials.history_pem)))
 

@@ -1,6 +1,6 @@
-"""Finds uv and py-rattler, which install packages for other machines.
+"""Finds packages that are large or rarely needed, and fetches each on first use if the installation lacks it.
 
-Both are large, and lack wheels for some platforms. A bundle therefore has neither, and fetches each on first use.
+uv and py-rattler install packages for other machines, and a bundle has neither.
 """
 
 from __future__ import annotations
@@ -19,7 +19,12 @@ from cloudless.errors import FailedPrecondition
 from cloudless.host.caches import cache_directory
 from cloudless.host.extras import install_command
 
-PINS: Final = {"uv": "uv==0.14.1", "rattler": "py-rattler==0.30.2"}  # by module; as in constraints.txt
+PINS: Final = {  # by module; as in constraints.txt
+    "uv": "uv==0.14.1",
+    "rattler": "py-rattler==0.30.2",
+    "re2": "google-re2==1.1.20261208",
+    "backports.zstd": "backports.zstd==1.9.0",
+}
 
 
 def uv() -> str:
@@ -37,14 +42,14 @@ def load(module: str) -> ModuleType:
     try:
         return importlib.import_module(module)
     except ModuleNotFoundError:
-        directory = cache_directory("tools") / PINS[module]
+        directory = cache_directory("tools") / f"{PINS[module]}-{sys.implementation.cache_tag}"
     if not directory.exists():
-        _fetch(PINS[module], directory)
+        _fetch(PINS[module], directory, extra="expressions" if module == "re2" else "packages")
     sys.path.append(str(directory))
     return importlib.import_module(module)
 
 
-def _fetch(pin: str, directory: Path) -> None:
+def _fetch(pin: str, directory: Path, *, extra: str) -> None:
     """Installs a pinned wheel into a directory with pip, or raises FailedPrecondition."""
     directory.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=directory.parent) as scratch:
@@ -53,7 +58,7 @@ def _fetch(pin: str, directory: Path) -> None:
             raise FailedPrecondition(
                 f"{pin.partition('=')[0]} is not installed, and pip finds no wheel of {pin} for this machine",
                 reason="ToolMissing",
-                remedy=f"use another machine, or run: {install_command('packages')}",
+                remedy=f"use another machine, or run: {install_command(extra)}",
             )
         if not directory.exists():  # another process may have been faster
             os.rename(f"{scratch}/tool", directory)

@@ -3,7 +3,7 @@
 #   docker build -f deployments/docker/Dockerfile --target coordinator -t cloudless-coordinator .
 #   docker build -f deployments/docker/Dockerfile --target device -t cloudless-device .
 #
-# BASE_IMAGE: Debian with Python 3.11 to 3.14. Without registry access, use a private registry or `docker import`.
+# BASE_IMAGE: Debian with Python 3.14. Without registry access, use a private registry or `docker import`.
 ARG BASE_IMAGE=python:3.14-slim-bookworm
 
 FROM ${BASE_IMAGE} AS build
@@ -15,7 +15,7 @@ RUN { command -v gcc && test -e "$(python3 -c 'import sysconfig; print(sysconfig
  || echo "no compiler: the mesh goes without its fast path, and coordinators are slower"
 RUN python3 -m venv /opt/cloudless
 COPY . .
-RUN /opt/cloudless/bin/pip install --no-cache-dir --disable-pip-version-check -c constraints/constraints.txt \
+RUN BUILD_CLOUDLESS_EXTENSIONS=1 /opt/cloudless/bin/pip install --no-cache-dir --disable-pip-version-check -c constraints/constraints.txt \
     '.[coordinator,agent,ctl,tracing]'
 
 # Both images share the same programs, so those are built and stored once.

@@ -27,12 +27,8 @@ import msgspec
 from cloudless.archive import tarstream
 from cloudless.batch.core import artifacts, relocation
 from cloudless.batch.transfer.contents import Extent
+from cloudless.host import package_tools
 from cloudless.host.python_packages.installation import console_script
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 FORMAT: Final = 1  # changes whenever a package would give another frame
 _NEVER_USED: Final = re.compile(
@@ -65,7 +61,7 @@ def convert(package: Path, frame: Path, name: str, layout: Layout) -> None:
     info: dict[str, bytes] = {}
     names, moved = set(), {}
     try:
-        with zstd.open(frame, "wb") as out:
+        with _zstd().open(frame, "wb") as out:
             for entry, content in _entries(package):
                 path = layout.path_of(entry.name)
                 if content and entry.name in ("info/paths.json", "info/link.json"):
@@ -84,7 +80,7 @@ def convert(package: Path, frame: Path, name: str, layout: Layout) -> None:
             for line in json.loads(info.get("info/link.json", "{}")).get("noarch", {}).get("entry_points", ()):
                 command, module, function = (part.strip() for part in re.split("[=:]", line))
                 _add_text(out, f"bin/{command}", console_script(module=module, function=function))
-    except (tarfile.TarError, zipfile.BadZipFile, zstd.ZstdError, EOFError) as error:
+    except (tarfile.TarError, zipfile.BadZipFile, _zstd().ZstdError, EOFError) as error:
         raise ValueError(f"the package {name} is damaged: {error}") from None
     with frame.open("ab") as file:
         file.write((listed := " ".join(sorted(names)).encode()) + _TRAILER.pack(len(listed)))
@@ -103,7 +99,7 @@ def joined(frames: Sequence[Path]) -> tuple[tuple[Extent, ...], bytes]:
     for frame in frames:
         with frame.open("rb") as file:
             extents.append(Extent(str(frame.absolute()), 0, _frame_bytes(file)))
-    return tuple(extents), zstd.compress(tarstream.END)
+    return tuple(extents), _zstd().compress(tarstream.END)
 
 
 def _frame_bytes(file: IO[bytes]) -> int:
@@ -119,7 +115,7 @@ def _entries(package: Path) -> Iterator[tuple[tarfile.TarInfo, IO[bytes] | None]
         streams: list[Any] = [file]
         if file.peek(2)[:2] == b"PK":
             outer = stack.enter_context(zipfile.ZipFile(file))
-            streams = [zstd.open(outer.open(name)) for name in outer.namelist() if name.endswith(".tar.zst")]
+            streams = [_zstd().open(outer.open(name)) for name in outer.namelist() if name.endswith(".tar.zst")]
         for stream in streams:
             with stream, tarfile.open(fileobj=stream, mode="r:*" if stream is file else "r:") as tar:
                 yield from ((entry, tar.extractfile(entry) if entry.isfile() else None) for entry in tar)
@@ -134,22 +130,27 @@ def _placeholders(info: dict[str, bytes], moved: dict[str, str]) -> list[relocat
     ]
 
 
-def _add(out: zstd.ZstdFile, path: str, content: IO[bytes], size: int, *, is_program: bool) -> None:
+def _add(out: IO[bytes], path: str, content: IO[bytes], size: int, *, is_program: bool) -> None:
     """Writes a read-only file entry to the archive."""
     out.write(tarstream.header(tarstream.Entry(path, tarstream.Kind.FILE, 0o555 if is_program else 0o444, size)))
     shutil.copyfileobj(content, out, artifacts.PART_BYTES)
     out.write(tarstream.padding(size))
 
 
-def _add_text(out: zstd.ZstdFile, path: str, text: bytes) -> None:
+def _add_text(out: IO[bytes], path: str, text: bytes) -> None:
     """Adds an executable file with the given content to the archive."""
     _add(out, path, io.BytesIO(text), len(text), is_program=True)
 
 
-def _add_link(out: zstd.ZstdFile, path: str, entry: tarfile.TarInfo, layout: Layout) -> None:
+def _add_link(out: IO[bytes], path: str, entry: tarfile.TarInfo, layout: Layout) -> None:
     """Writes a link as a relative symlink, or skips one that leaves the prefix, which a node would refuse."""
     directory = posixpath.dirname(path)
     target = layout.path_of(entry.linkname) if entry.islnk() else posixpath.join(directory, entry.linkname)
     if target and not (target := posixpath.normpath(target)).startswith(("/", "..")):
         relative = posixpath.relpath(f"/{target}", f"/{directory}")
         out.write(tarstream.header(tarstream.Entry(path, tarstream.Kind.SYMLINK, target=relative)))
+
+
+def _zstd() -> Any:
+    """Users' projects may run an older Python, in which only batches with programs need the backport."""
+    return package_tools.load("compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd")

@@ -13,6 +13,7 @@ import yaml
 from cloudless.client._authoring.expression import Expression, cel_of
 from cloudless.core.syntax import quantity
 from cloudless.errors import InvalidArgument
+from cloudless.host import expression_libraries
 from cloudless.manifest import FileProblem, Source, parse
 from cloudless.yamlfile.loader import plain_kind
 
@@ -199,7 +200,8 @@ class WorkflowBuilder(_Steps):
         """Returns the manifest as YAML. Raises InvalidArgument, which names the file and line of each faulty step."""
         while True:
             text = self._text()
-            problems = parse([Source(self.name, text.encode())]).problems
+            with expression_libraries.borrowed():  # the needs of a step follow from its expressions
+                problems = parse([Source(self.name, text.encode())]).problems
             if not sum(map(self._add_need, problems)):
                 break
         lines = []

@@ -15,6 +15,7 @@ from cloudless.client._authoring.scenario import Scenario, scenario_of
 from cloudless.client._authoring.stubs import Stubs
 from cloudless.core.rules import defaults
 from cloudless.errors import InvalidArgument
+from cloudless.host import expression_libraries
 from cloudless.manifest import Source, parse
 from cloudless.resources.workflow.compiler import compile_workflow
 from cloudless.resources.workflow.manifest import WorkflowManifest
@@ -29,6 +30,7 @@ class WorkflowTest:
     others. Raises InvalidArgument for one that is not valid.
     """
 
+    @expression_libraries.borrowed()
     def __init__(self, *sources: WorkflowBuilder | str | Path) -> None:
         """Parses and compiles the workflows of the builders and files, or raises InvalidArgument."""
         parsed = parse(
@@ -43,6 +45,7 @@ class WorkflowTest:
             raise InvalidArgument("\n".join(map(str, parsed.problems)), reason="InvalidManifest")
         self._suite = Suite(parsed.of(WorkflowManifest))
 
+    @expression_libraries.borrowed()
     def run(self, input: Any = None, *, stubs: Mapping[str, Any] | None = None, **fields: Any) -> WorkflowTestResult:
         """Runs the workflow with the fields of a test file, and returns the result. A stub may also be a function from
         the task's input to its output, which may raise TaskError or BusinessError."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from cloudless.host import expression_libraries
 from cloudless.workflow.expressions.context import INSTALL_LIBRARIES, ExpressionError
 from cloudless.workflow.expressions.meter import Meter
 
@@ -20,7 +21,7 @@ def compiled(pattern: str, meter: Meter) -> Any:
     if len(pattern) > CHARS_MAX:
         raise ExpressionError(f"a regular expression can have at most {CHARS_MAX} characters")
     try:
-        import re2
+        re2 = expression_libraries.re2()
     except ImportError:
         raise ExpressionError(f"regular expressions need the package google-re2; {INSTALL_LIBRARIES}") from None
     options = re2.Options()

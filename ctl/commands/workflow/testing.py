@@ -12,6 +12,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.workflow.expressions import borrowed_libraries
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.resources import manifests
 from cloudless.yamlfile.loader import BYTES_MAX
@@ -60,13 +61,15 @@ def run_tests(
 
     if ignore and not against:
         raise usage("--ignore needs --against")
-    suite = _suite(app, paths)
     scenarios = scenario.read(_read(stubs), stubs) if stubs else [scenario.Scenario()]
-    for case in scenarios:
-        suite.check_stubs(case, case.stubs)
-    results = [suite.run(case, {}) for case in scenarios]
-    if against:
-        for result, other in zip(results, _others(app, against, scenarios), strict=True):
+    with borrowed_libraries():
+        suite = _suite(app, paths)
+        for case in scenarios:
+            suite.check_stubs(case, case.stubs)
+        results = [suite.run(case, {}) for case in scenarios]
+        others = _others(app, against, scenarios) if against else None
+    if others is not None:
+        for result, other in zip(results, others, strict=True):
             try:
                 result.problems.extend(result.differences(other, ignore=ignore))
             except KeyError, TypeError, AttributeError, RecursionError:

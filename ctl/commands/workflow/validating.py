@@ -8,6 +8,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.workflow.expressions import borrowed_libraries
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.table import safe
 from cloudless.ctl.resources import manifests
@@ -46,7 +47,8 @@ def validate(
 
     if not paths and not files:
         raise usage("no file was given", "name files or directories, or - for stdin")
-    found = manifests.read_all(app, (*files, *paths), recursive=recursive).of(WorkflowManifest)
+    with borrowed_libraries():
+        found = manifests.read_all(app, (*files, *paths), recursive=recursive).of(WorkflowManifest)
     if not found:
         remedy = "`cloudlessctl apply --dry-run` checks other kinds"
         raise InvalidArgument(f"there is no workflow in {', '.join((*files, *paths))}", remedy=remedy)

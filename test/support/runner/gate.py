@@ -20,6 +20,7 @@ FAST: Final = ("test/smoke", "test/property", "test/unit")
 SIMULATED: Final = ("test/sim", "test/fuzz")
 # The installer and Docker compile and unpack for minutes, so each is a part of the soak.
 MACHINES: Final = ("test/integration/test_install.py", "test/integration/test_compose.py")
+INSTALLS: Final = tuple(f"test/installs/check_{name}.py" for name in ("programs", "client", "wheels"))
 FABRICS: Final = ("test", *(f"--ignore={path}" for path in (*FAST, *SIMULATED, *MACHINES)))
 _DEFAULT: Final = ("lint", "fast")
 
@@ -39,6 +40,7 @@ def parts(workers: int, fabrics: int, environment: Mapping[str, str], options: S
             in_workers(workers, *SIMULATED, *FAST, "-m", "slow", *options),
             series,
         ),
+        Part("installs", "the wheels on other Pythons", in_workers(fabrics, *INSTALLS, *options)),
         Part("fabrics", f"real components, {fabrics} at a time", in_workers(fabrics, *FABRICS, *options), series),
     ]
 

@@ -51,6 +51,7 @@ def test_no_page_or_hint_has_a_bare_name():
 )
 def test_a_hint_repeats_the_installation_with_its_source(tmp_path, monkeypatch, marker, program, origin, url):
     (tmp_path / marker).touch()
+    (tmp_path / "cloudless/release").mkdir(parents=True)
     (tmp_path / "direct_url.json").write_text(json.dumps(origin))
     monkeypatch.setattr(sys, "prefix", str(tmp_path))
     monkeypatch.setattr(extras, "__file__", f"{tmp_path}/cloudless/host/extras.py")

@@ -153,7 +153,7 @@ def test_a_repeated_test_gets_the_variables_that_change_it_and_no_others():
 
 
 def test_an_unknown_part_is_refused_with_the_choices():
-    with pytest.raises(ValueError, match="no part 'fsat'; choose from: lint fast slow fabrics"):
+    with pytest.raises(ValueError, match="no part 'fsat'; choose from: lint fast slow installs fabrics"):
         select(gate.parts(1, 1, {}), ["fsat"])
 
 

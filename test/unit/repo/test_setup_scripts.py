@@ -6,12 +6,10 @@ import re
 import shutil
 import subprocess
 import sys
-import tomllib
 from pathlib import Path
 
 import pytest
 from packaging.requirements import Requirement
-from packaging.specifiers import SpecifierSet
 
 from cloudless.testing.missing import require_program
 
@@ -43,43 +41,39 @@ def setup_with(tree: Path, *minors: int) -> subprocess.CompletedProcess[str]:
     return subprocess.run([tree / "scripts/setup"], env=os.environ | {"PYTHON": named}, capture_output=True, text=True)
 
 
-@pytest.mark.parametrize("minor", [10, 11, 14, 15])
-def test_setup_accepts_the_versions_that_the_package_declares(tmp_path, minor):
-    declared = SpecifierSet(tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["requires-python"])
+@pytest.mark.parametrize("minor", [11, 13, 15])
+def test_setup_refuses_a_named_python_that_the_pins_do_not_fit(tmp_path, minor):
     done = setup_with(tmp_path, minor)
-    if f"3.{minor}" in declared:
-        assert f"making .venv with Python 3.{minor}.0" in done.stderr
-    else:
-        assert done.returncode == 1
-        assert re.search(rf"found Python 3.{minor}.0, .* 3.11 to 3.14.*\n.*install one", done.stderr)
+    assert done.returncode == 1
+    assert re.search(rf"found Python 3.{minor}.0, .* only for Python 3.14.*\n.*name one in PYTHON", done.stderr)
 
 
 def test_setup_passes_over_a_python_that_is_too_new(tmp_path):
-    assert "making .venv with Python 3.13.0" in setup_with(tmp_path, 15, 13).stderr
+    assert "making .venv with Python 3.14.0" in setup_with(tmp_path, 15, 14).stderr
 
 
 def test_setup_prefers_the_version_of_the_project_and_follows_its_links(tmp_path):
     (tmp_path / "scripts").mkdir()
     shutil.copy(ROOT / "scripts/setup", tmp_path / "scripts")
-    (tmp_path / ".python-version").write_text("3.12\n")
+    (tmp_path / ".python-version").write_text("3.14\n")
     (tmp_path / "links").mkdir()
-    real = Path(python(tmp_path / "real/python", 12))
+    real = Path(python(tmp_path / "real/python", 14))
     real.write_text(real.read_text().replace("echo Python", "echo $0"))
-    (tmp_path / "links/python3.12").symlink_to(real)
+    (tmp_path / "links/python3.14").symlink_to(real)
     environment = {"PATH": f"{tmp_path / 'links'}:{os.environ['PATH']}"}
     done = subprocess.run([tmp_path / "scripts/setup"], env=environment, capture_output=True, text=True)
-    assert f"making .venv with {real} 3.12.0" in done.stderr
+    assert f"making .venv with {real} 3.14.0" in done.stderr
 
 
 def test_setup_names_an_environment_of_an_unsupported_python(tmp_path):
     python(tmp_path / ".venv/bin/python", 15)
-    done = setup_with(tmp_path, 13)
+    done = setup_with(tmp_path, 14)
     assert (done.returncode, "remove .venv" in done.stderr) == (1, True)
 
 
 @pytest.mark.parametrize("system", ["linux", "darwin"])
 @pytest.mark.parametrize("machine", ["x86_64", "arm64"])
-@pytest.mark.parametrize("version", ["3.11", "3.14"])
+@pytest.mark.parametrize("version", ["3.11", "3.14", "3.15"])
 def test_each_package_has_one_pin_on_each_platform(system, machine, version):
     def pins(name):
         return [Requirement(line) for line in (ROOT / "constraints" / name).read_text().splitlines()[1:]]

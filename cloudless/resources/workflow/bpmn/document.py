@@ -10,10 +10,12 @@ from typing import Any, Final
 from xml.sax import SAXParseException
 from xml.sax.handler import ContentHandler
 
-from defusedxml import DefusedXmlException
-from defusedxml.expatreader import create_parser
-
+from cloudless.host import extras
 from cloudless.workflow.engine.limits import DEFINITION_BYTES_MAX
+
+with extras.needed("expressions", "reading BPMN"):
+    from defusedxml import DefusedXmlException
+    from defusedxml.expatreader import create_parser
 
 DEPTH_MAX: Final = 64
 

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from cloudless.core import allowance
+from cloudless.host import expression_libraries
 from cloudless.workflow.engine.model.graph import Graph
 from cloudless.workflow.engine.model.run import STEP_STATE, VARIABLE, Run
 from cloudless.workflow.engine.payloads import redaction
@@ -98,8 +99,7 @@ class Mask:
 
 def _any_of(values: Iterable[str]) -> object:
     """Compiles a regular expression that matches any of the values, also in JSON-escaped form."""
-    import re2  # its time does not grow with the number of values
-
+    re2 = expression_libraries.re2()  # its time does not grow with the number of values
     options = re2.Options()
     options.longest_match, options.max_mem = True, _PATTERN_BYTES_MAX
     # Text that was made from JSON has a value in its escaped form.

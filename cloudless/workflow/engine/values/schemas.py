@@ -13,7 +13,7 @@ from cloudless.core import allowance
 from cloudless.errors import InvalidArgument
 from cloudless.workflow.engine.values import json_values
 from cloudless.workflow.engine.values.budget import Budget
-from cloudless.workflow.expressions.context import ExpressionError
+from cloudless.workflow.expressions.context import INSTALL_LIBRARIES, ExpressionError
 from cloudless.workflow.expressions.meter import LimitExceeded, Meter
 
 BYTES_MAX: Final = 64 * 2**10
@@ -73,7 +73,7 @@ def _library() -> Any:
     try:
         from cloudless.workflow.engine.values import schema_validator
     except ImportError:
-        raise ExpressionError("schemas need the package jsonschema; install it") from None
+        raise ExpressionError(f"schemas need the package jsonschema; {INSTALL_LIBRARIES}") from None
     return schema_validator
 
 

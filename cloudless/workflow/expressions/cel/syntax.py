@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.unknown_fields import UnknownFieldSet
 
+from cloudless.host import expression_libraries
 from cloudless.workflow.expressions.cel.values import UInt
 from cloudless.workflow.expressions.context import INSTALL_LIBRARIES, ExpressionError
 
@@ -33,12 +34,9 @@ class Tree(NamedTuple):
 def environment() -> Any:
     """Creates the CEL library's environment with its string, math and optional extensions."""
     try:
-        from cel_expr_python import cel
-        from cel_expr_python.ext import ext_math, ext_optional, ext_strings
-    except ImportError:
-        raise ExpressionError(f"expressions need the package cel-expr-python; {INSTALL_LIBRARIES}") from None
-    extensions = [ext_strings.ExtStrings(), ext_math.ExtMath(), ext_optional.ExtOptional()]
-    return cel.NewEnv(variables=dict.fromkeys("abcd", cel.Type.DYN), extensions=extensions)
+        return expression_libraries.cel_environment(tuple("abcd"), extended=True)
+    except ImportError as error:
+        raise ExpressionError(f"expressions need the package cel-expr-python ({error}); {INSTALL_LIBRARIES}") from None
 
 
 def parse(text: str) -> Tree:

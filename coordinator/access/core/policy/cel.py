@@ -11,6 +11,8 @@ from collections.abc import Iterator, Mapping
 from functools import cache, lru_cache
 from typing import Any, Final, NamedTuple
 
+from cloudless.host import expression_libraries
+
 LENGTH_MAX: Final = 2048  # characters
 TOKENS_MAX: Final = 400
 REFERENCES_MAX: Final = 64  # variable references, including macro variables
@@ -102,11 +104,9 @@ def _compiled(expression: str) -> Expression | str:
 def _environment() -> Any:
     """Raises Unfit if the library is not installed, as on platforms for which it has no wheel."""
     try:
-        from cel_expr_python import cel
+        return expression_libraries.cel_environment(tuple(sorted(_ROOTS)), extended=False)
     except ImportError:
         raise Unfit("this coordinator was installed without the library for expressions") from None
-    dynamic = cel.Type.DYN
-    return cel.NewEnv(variables={"spec": dynamic, "metadata": dynamic, "actor": dynamic})
 
 
 def _first_line(error: object) -> str:
