@@ -8,12 +8,12 @@ import asyncio
 import contextlib
 import random
 import time
-from collections import OrderedDict
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
 from dataclasses import KW_ONLY, dataclass
 from typing import Final
 
 import structlog
+from cachetools import FIFOCache
 from prometheus_client import Counter
 
 from cloudless.agent.images.documents import DOCUMENT_BYTES_MAX, digest_of
@@ -63,7 +63,7 @@ class Neighbours:
         self.jitter = jitter
         self.now_s = now_s
         # by digest: the nodes to avoid, and until when
-        self._avoided: OrderedDict[str, dict[str, float]] = OrderedDict()
+        self._avoided = FIFOCache[str, dict[str, float]](_AVOIDED_MAX)
 
     @property
     def reachable(self) -> bool:
@@ -88,8 +88,6 @@ class Neighbours:
 
     def avoid(self, digest: str, node: str) -> None:
         """Excludes a node as a source of a blob for a while."""
-        if digest not in self._avoided and len(self._avoided) >= _AVOIDED_MAX:
-            self._avoided.popitem(last=False)
         self._avoided.setdefault(digest, {})[node] = self.now_s() + _AVOIDED_S
 
     def avoided(self, digest: str) -> set[str]:

@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from cloudless.core.syntax import saved_text
 from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.deploy import NOTHING
 from cloudless.deploy.fabric import Fabric
@@ -47,8 +48,7 @@ def sources_of(manifests: Sequence[Manifests]) -> Iterator[Source]:
 
 
 def _is_compose(source: Source) -> bool:
-    # Without the zero bytes of UTF-16.
-    text = source.data if isinstance(source.data, str) else source.data.replace(b"\0", b"").decode("latin-1")
+    text = source.data if isinstance(source.data, str) else saved_text.decode(source.data, "replace")
     return ("services" in text or "include" in text) and any(map(is_compose, load(source.data, source.name)[0]))
 
 

@@ -1,5 +1,5 @@
 """Loads the API's HTTP routes and access rules. `cloudlessctl` cannot import the coordinator, which declares them, so
-`cloudless.dev.console_table` writes them to `api_table.json`."""
+`cloudless.testing.generators.console_table` writes them to `api_table.json`."""
 
 from functools import cache
 from pathlib import Path

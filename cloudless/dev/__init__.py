@@ -1,6 +1,4 @@
-"""Holds development tools: a fabric on one machine, a private containerd, local images and documentation generators.
+"""Runs the fabric of `cloudlessctl dev up` and `make demo` on one machine, with a private containerd and local images.
 
-The demo, the tests and the benchmarks share them. The coordinator, the agent and the CLI do not import them.
-
-May import: the shared modules of `cloudless` and, for the API reference, `cloudless.coordinator`.
+The tests and the benchmarks use it too. The coordinator, the agent and the CLI do not import it.
 """

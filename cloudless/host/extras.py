@@ -64,7 +64,7 @@ def install_command(*names: str) -> str:
     if os.path.exists(f"{sys.prefix}/pipx_metadata.json"):
         return shlex.join(["pipx", "install", "--force", *what])
     if os.path.exists(f"{sys.prefix}/uv-receipt.toml"):
-        python = "--python={}.{}".format(*sys.version_info)  # uv would otherwise take its default
+        python = f"--python={os.path.realpath(sys.executable)}"  # uv would otherwise take its default
         return shlex.join(["uv", "tool", "install", "--force", python, *what])
     if importlib.util.find_spec("pip") is None:  # as in an environment that uv has made
         return shlex.join(["uv", "pip", "install", f"--python={sys.executable}", *what])

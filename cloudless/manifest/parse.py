@@ -10,6 +10,7 @@ from typing import Final
 
 from cloudless.core.rules import defaults, validation
 from cloudless.core.spec import WorkloadSpec
+from cloudless.core.syntax import saved_text
 from cloudless.manifest import empty_values, schema
 from cloudless.manifest.compose_files import is_compose, load_compose
 from cloudless.manifest.decode import Decoder, describe, suggest
@@ -20,7 +21,7 @@ from cloudless.resources.document import Document
 from cloudless.yamlfile.loader import Mapping, Node, Scalar, load
 from cloudless.yamlfile.problem import FileProblem
 
-_XML: Final = re.compile(rb"(\xef\xbb\xbf|\xff\xfe|\xfe\xff)?\s*<[?!A-Za-z]")
+_XML: Final = re.compile(r"\s*<[?!A-Za-z]")
 _PROBLEMS_MAX: Final = 1000  # per file: aliases can repeat a mistake so often that explaining each takes minutes
 
 
@@ -90,8 +91,8 @@ def parse(
 
 def _is_bpmn(source: Source) -> bool:
     """Returns whether a source is XML, or by its name a BPMN file, a DMN file or a form."""
-    start = source.data[:64] if isinstance(source.data, bytes) else source.data[:64].encode(errors="replace")
-    return source.name.endswith((".bpmn", ".dmn", ".form")) or _XML.match(start.replace(b"\0", b"")) is not None
+    start = saved_text.decode(source.data[:64], "replace") if isinstance(source.data, bytes) else source.data[:64]
+    return source.name.endswith((".bpmn", ".dmn", ".form")) or _XML.match(start.lstrip("\ufeff")) is not None
 
 
 def _load(source: Source) -> tuple[list[Node], list[FileProblem]]:

@@ -2,12 +2,12 @@
 
 import asyncio
 import zlib
-from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import KW_ONLY, dataclass
 from typing import Any, Final
 
 import structlog
+from cachetools import FIFOCache
 
 from cloudless.coordinator.engine.interface import StateHost
 from cloudless.coordinator.engine.single import COMMIT_INDEX
@@ -58,7 +58,7 @@ class LogFollower:
         self._ready: dict[int, LogEntry] = {}
         self._draining = False
         self._throttled_log = ThrottledLogger()
-        self._outcomes: OrderedDict[int, Any] = OrderedDict()
+        self._outcomes = FIFOCache[int, Any](OUTCOMES_MAX)
         self._waiting: dict[int, list[asyncio.Future[Any]]] = {}
         self._failure: asyncio.Future[None] = self._loop.create_future()
 
@@ -264,8 +264,6 @@ class LogFollower:
                 self.fail(error if isinstance(error, CloudlessError) else bug)
                 return
             self._outcomes[entry.index] = outcome
-            if len(self._outcomes) > OUTCOMES_MAX:
-                self._outcomes.popitem(last=False)
             for future in self._waiting.pop(entry.index, ()):
                 if not future.done():
                     future.set_result(outcome)

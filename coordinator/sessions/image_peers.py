@@ -8,12 +8,12 @@ import asyncio
 import contextlib
 import re
 from collections import Counter as Count
-from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, Protocol
 
 import structlog
+from cachetools import FIFOCache
 from prometheus_client import Counter
 
 from cloudless.aio.clock import Clock
@@ -231,7 +231,7 @@ class _ExpiringNodeSets:
     """Holds sets of nodes by key, with an expiry per node. The oldest key is evicted first."""
 
     def __init__(self) -> None:
-        self._nodes: OrderedDict[str, dict[str, int]] = OrderedDict()
+        self._nodes = FIFOCache[str, dict[str, int]](_REMEMBERED_MAX)
 
     def of(self, key: str, now_ms: int) -> set[str]:
         """Returns the unexpired nodes of the key."""
@@ -239,8 +239,6 @@ class _ExpiringNodeSets:
 
     def add(self, key: str, node: str, *, until_ms: int) -> None:
         """Adds the node until a time; at a limit, first drops the oldest key or all of the key's nodes."""
-        if key not in self._nodes and len(self._nodes) >= _REMEMBERED_MAX:
-            self._nodes.popitem(last=False)
         nodes = self._nodes.setdefault(key, {})
         if len(nodes) >= _NODES_MAX:
             nodes.clear()

@@ -9,6 +9,7 @@ from cloudless.api import rpc
 from cloudless.api.v1 import exposure_pb2 as pb
 from cloudless.api.v1 import problem_pb2
 from cloudless.core.access.certificate import LETS_ENCRYPT, terms_of
+from cloudless.core.syntax import saved_text
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
@@ -100,8 +101,7 @@ def _read(path: Path) -> str:
         raise usage(f"cannot read {path}: {error.strerror}", "check the path of --ca-file") from None
     if not data or len(data) > _CA_BYTES_MAX:
         raise usage(f"{path} is empty or larger than 64 KiB", "give only the root of the CA, as a PEM file")
-    is_utf16 = data[:2] in (b"\xff\xfe", b"\xfe\xff")  # as PowerShell writes it
-    return data.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace")
+    return saved_text.decode(data, "replace")
 
 
 def _described(acme: pb.GetAcmeResponse) -> str:

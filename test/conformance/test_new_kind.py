@@ -45,7 +45,7 @@ def test_a_registered_kind_gets_storage_api_http_and_cli(tmp_path: Path) -> None
 
     protos = ("cloudless/api/v1/log.proto", "cloudless/api/v1/note.proto")
     _python(tree, "-m", "grpc_tools.protoc", "-Iproto", "--python_out=.", "--grpc_python_out=.", *protos)
-    _python(tree, "-m", "cloudless.dev.typed_calls", "cloudless/api/rpc.py")
+    _python(tree, "-m", "cloudless.testing.generators.typed_calls", "cloudless/api/rpc.py")
     output = _python(tree, "-m", "pytest", "-v", f"--basetemp={tmp_path / 'run'}", "-k", "[note]", *TESTS)
     passed = set(re.findall(r"::test_(\w+)\[note\] PASSED", output))
     assert passed >= {"put_get_delete", "list", "watch", "access", "snapshot", "http", "cli"}

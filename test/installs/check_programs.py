@@ -69,7 +69,7 @@ def test_uv_installs_a_git_url_on_3_14(new_user, checkout):
 
 
 def test_a_batch_runs_from_3_15(installed, fabric, user):
-    assert user.run("cloudlessctl", "map", "12", "--", "factor", "{}") == "12: 2 2 3\n"
+    assert user.run("cloudlessctl", "map", "--", "factor", "{}", stdin="12\n") == "12: 2 2 3\n"
 
 
 def test_the_coordinator_checks_and_runs_the_expressions_of_a_client_on_3_15(installed, fabric, user):
@@ -77,7 +77,7 @@ def test_the_coordinator_checks_and_runs_the_expressions_of_a_client_on_3_15(ins
     assert refused.returncode
     assert "column 10 of the expression" in refused.stderr
     user.run("cloudlessctl", "apply", "-f", "sum.yaml")
-    assert json.loads(user.run("cloudlessctl", "run", "sum", "--input", '{"a": 5}', "--wait")) == [7, "AB", True]
+    assert json.loads(user.run("cloudlessctl", "run", "workflow/sum", "--set", "a=5", "--wait")) == [7, "AB", True]
 
 
 def test_the_release_on_this_computer_checks_expressions_without_a_fabric(installed, user):
@@ -98,7 +98,7 @@ def test_the_release_on_this_computer_checks_expressions_without_a_fabric(instal
 
 def test_the_builder_and_its_tests_take_cel_from_a_python_that_uv_finds(installed, user):
     path = f"PATH={Path(user.python('3.14')).parent}:{user.environment['PATH']}"
-    assert user.run("env", path, installed / "python", "-", stdin=BUILDER) == "Skipped\n"
+    assert user.run("env", path, installed / "python", "-", stdin=BUILDER) == "skipped\n"
 
 
 def test_the_printed_command_adds_an_extra_on_3_15(installed, user):

@@ -13,8 +13,8 @@ import pytest
 import yaml
 from botocore.exceptions import BotoCoreError, ClientError
 
-from cloudless.dev.storage_dashboard import STORAGE
 from cloudless.testing.fixtures.prometheus import running_prometheus
+from cloudless.testing.generators.storage_dashboard import STORAGE
 from cloudless.testing.storage.storage_fabric import storage_fabric
 
 pytestmark = [pytest.mark.xdist_group("storage-repair"), pytest.mark.timeout(600)]

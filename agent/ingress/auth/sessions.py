@@ -1,9 +1,10 @@
 """Asks a coordinator about the sessions of sites, and remembers its answers briefly."""
 
 import asyncio
-from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, NamedTuple
+
+from cachetools import FIFOCache
 
 from cloudless.api.v1 import site_pb2 as pb
 from cloudless.errors import CloudlessError, DeadlineExceeded, ResourceExhausted, Unavailable
@@ -28,7 +29,7 @@ class Sessions:
 
     def __init__(self, call: Call, monotonic_ms: Callable[[], int]) -> None:
         self._call, self._monotonic_ms = call, monotonic_ms
-        self._known: OrderedDict[Visit, tuple[int, pb.CheckSiteSessionResponse]] = OrderedDict()  # oldest first
+        self._known = FIFOCache[Visit, tuple[int, pb.CheckSiteSessionResponse]](SESSIONS_MAX)
         self._asking: dict[Visit, asyncio.Task[pb.CheckSiteSessionResponse | CloudlessError]] = {}
         self._anonymous = 0
 
@@ -88,6 +89,4 @@ class Sessions:
         self._known.pop(visit, None)
         if answer.user:
             self._known[visit] = asked_ms, answer
-            if len(self._known) > SESSIONS_MAX:
-                self._known.popitem(last=False)
         return answer

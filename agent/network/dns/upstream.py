@@ -8,13 +8,13 @@ import asyncio
 import secrets
 import socket
 import struct
-from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final
 
+from cachetools import LRUCache
 from prometheus_client import Counter
 
 from cloudless.agent.core.routing import dns
@@ -81,7 +81,7 @@ class Upstream:
         # One replica's server must not exhaust the shared resolver.
         self._pending_max = _PENDING_MAX if self.namespace is None else _REPLICA_PENDING_MAX
         # The two times are when the entry was cached and when it expires.
-        self._cache: OrderedDict[bytes, tuple[bytes, dns.UpstreamResponse, float, float]] = OrderedDict()
+        self._cache = LRUCache[bytes, tuple[bytes, dns.UpstreamResponse, float, float]](CACHE_MAX)
         self._pending = 0
 
     def remembered(self, message: bytes) -> bytes | None:
@@ -94,7 +94,6 @@ class Upstream:
         if now_s >= until_s:
             del self._cache[message[2:]]
             return None
-        self._cache.move_to_end(message[2:])
         (number,) = struct.unpack_from("!H", message)
         return dns.aged(answer, foreign, number=number, age_s=int(now_s - since_s))
 
@@ -130,8 +129,6 @@ class Upstream:
             return
         now_s = self.now_s()
         self._cache[message[2:]] = (answer, foreign, now_s, now_s + life_s)
-        if len(self._cache) > CACHE_MAX:
-            self._cache.popitem(last=False)
 
     async def _exchange(self, server: str, message: bytes, query: dns.Query, *, tcp: bool) -> bytes:
         """Sends one query to one server, and returns the response that matches it."""

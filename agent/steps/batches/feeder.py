@@ -3,13 +3,14 @@
 import asyncio
 import contextlib
 import itertools
-from collections import OrderedDict, deque
+from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from typing import Final, NamedTuple, Protocol
 
 import msgspec
 import structlog
+from cachetools import FIFOCache
 
 from cloudless.agent.steps.batches.estimates import STALL_S, Cost, Estimates
 from cloudless.aio.backoff import Backoff
@@ -132,7 +133,7 @@ class Feeder:
         self._ended: list[_Held] = []
         self._results: list[_Held] = []
         self._staging = self._asked = 0
-        self._settled: OrderedDict[tuple[int, int], int] = OrderedDict()  # a late response may name them again
+        self._settled = FIFOCache[tuple[int, int], int](_REMEMBERED_MAX)  # a late response may name them again
         self._estimates = Estimates()
         self._starved = self._must_renew = self._has_had_problem = False
         self._renew_s = self._report_s = 0.0
@@ -387,8 +388,6 @@ class Feeder:
             key = held.task.run, held.task.token
             del self._held[key]
             self._settled[key] = held.id.attempt
-        while len(self._settled) > _REMEMBERED_MAX:
-            self._settled.popitem(last=False)
         if helds:
             self._tasks.create_task(self.runner.discard([held.task for held in helds]))
 

@@ -4,10 +4,11 @@ A cached entry grants nothing: a coordinator checks the key and the bucket again
 """
 
 import asyncio
-from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import dataclass
 from typing import Final
+
+from cachetools import TTLCache
 
 from cloudless.agent.storage.chunks.writer import WriteTarget
 from cloudless.agent.storage.interfaces import Coordinators
@@ -30,30 +31,6 @@ MISSES_PER_CLIENT: Final = (20, 2.0)
 MISSES_IN_ALL: Final = (200, 50.0)
 
 
-class Cache[V]:
-    """Drops an entry after its lifetime. A full cache drops its oldest entry."""
-
-    def __init__(self, ttl_s: float, clock: Callable[[], float]) -> None:
-        self._ttl_s, self._clock = ttl_s, clock
-        self._entries: OrderedDict[Hashable, tuple[float, V]] = OrderedDict()
-
-    def get(self, name: Hashable) -> V | None:
-        """Returns the cached value, or None if it is missing or has expired."""
-        entry = self._entries.get(name)
-        return entry[1] if entry and entry[0] > self._clock() else None
-
-    def put(self, name: Hashable, value: V) -> None:
-        """Stores the value with a new expiry, and evicts expired entries and, if full, the oldest."""
-        now, entries = self._clock(), self._entries
-        entries.pop(name, None)
-        while entries and (len(entries) >= ENTRIES_MAX or next(iter(entries.values()))[0] <= now):
-            entries.popitem(last=False)
-        entries[name] = (now + self._ttl_s, value)
-
-    def drop(self, name: Hashable) -> None:
-        self._entries.pop(name, None)
-
-
 def _allowance(burst: int, per_s: float) -> TokenBucket:
     """Creates a rate limiter for lookups."""
     return TokenBucket(burst=burst, rate=per_s)
@@ -72,14 +49,15 @@ class AccessCache:
     def __init__(self, coordinators: Coordinators, clock: Callable[[], float]) -> None:
         """`clock` is monotonic, in seconds."""
         self._coordinators, self._clock = coordinators, clock
-        self._keys: Cache[pb.ResolveAccessKeyResponse] = Cache(KEY_TTL_S, clock)
-        self._seen_keys: Cache[bool] = Cache(24 * 3600, clock)  # valid keys, which a flood cannot lock out
-        self._unknown_keys: Cache[S3Error] = Cache(UNKNOWN_TTL_S, clock)
-        self._buckets: Cache[OpenBucket] = Cache(BUCKET_TTL_S, clock)
-        self._cors: Cache[Sequence[CorsRule]] = Cache(UNKNOWN_TTL_S, clock)
-        self._seen_public: Cache[bool] = Cache(24 * 3600, clock)
-        self._not_public: Cache[S3Error] = Cache(NOT_PUBLIC_TTL_S, clock)
-        self._clients: Cache[TokenBucket] = Cache(60, clock)
+        self._keys = TTLCache[Hashable, pb.ResolveAccessKeyResponse](ENTRIES_MAX, KEY_TTL_S, clock)
+        # Valid keys, which a flood cannot lock out.
+        self._seen_keys = TTLCache[Hashable, bool](ENTRIES_MAX, 24 * 3600, clock)
+        self._unknown_keys = TTLCache[Hashable, S3Error](ENTRIES_MAX, UNKNOWN_TTL_S, clock)
+        self._buckets = TTLCache[Hashable, OpenBucket](ENTRIES_MAX, BUCKET_TTL_S, clock)
+        self._cors = TTLCache[Hashable, Sequence[CorsRule]](ENTRIES_MAX, UNKNOWN_TTL_S, clock)
+        self._seen_public = TTLCache[Hashable, bool](ENTRIES_MAX, 24 * 3600, clock)
+        self._not_public = TTLCache[Hashable, S3Error](ENTRIES_MAX, NOT_PUBLIC_TTL_S, clock)
+        self._clients = TTLCache[Hashable, TokenBucket](ENTRIES_MAX, 60, clock)
         self._all_clients = _allowance(*MISSES_IN_ALL)
         self._lookups: dict[tuple[str, str], asyncio.Event] = {}
 
@@ -90,14 +68,14 @@ class AccessCache:
             """Resolves the key and caches the result or the refusal. Returns whether the key is valid."""
             request = pb.ResolveAccessKeyRequest(access_key_id=key_id)
             try:
-                self._keys.put(key_id, await self._coordinators.call("S3GatewayService/ResolveAccessKey", request))
+                self._keys[key_id] = await self._coordinators.call("S3GatewayService/ResolveAccessKey", request)
             except CloudlessError as error:
                 if error.reason not in ("InvalidAccessKeyId", "AccessDenied"):
                     raise
-                self._seen_keys.drop(key_id)
-                self._unknown_keys.put(key_id, S3Error(error.reason, str(error)))
+                self._seen_keys.pop(key_id, None)
+                self._unknown_keys[key_id] = S3Error(error.reason, str(error))
                 return False
-            self._seen_keys.put(key_id, True)
+            self._seen_keys[key_id] = True
             return True
 
         while (key := self._keys.get(key_id)) is None:
@@ -114,7 +92,7 @@ class AccessCache:
             response = await self._coordinators.call(
                 "S3GatewayService/GetCorsRules", pb.GetCorsRulesRequest(bucket=bucket)
             )
-            self._cors.put(bucket, response.rules)
+            self._cors[bucket] = response.rules
             return bool(response.rules)
 
         while (rules := self._cors.get(bucket)) is None:
@@ -125,14 +103,14 @@ class AccessCache:
         """Opens a bucket with an access key, from the cache unless `fresh` is set."""
         if not fresh and (opened := self._buckets.get((key_id, name))):
             return opened
-        self._buckets.drop((key_id, name))
+        self._buckets.pop((key_id, name), None)
         access = pb.BucketAccess(access_key_id=key_id, bucket=name)
         response = await self._coordinators.call("S3GatewayService/OpenBucket", pb.OpenBucketRequest(access=access))
         access.bucket_uid = response.bucket.uid
         factor = response.bucket.spec.replication_factor
         target = WriteTarget(ChunkCipher(response.data_key), factor, is_local=factor == 1 and is_internal(name))
         opened = OpenBucket(response.bucket, access, target)
-        self._buckets.put((key_id, name), opened)
+        self._buckets[key_id, name] = opened
         return opened
 
     async def public_bucket(self, *, key_id: str, name: str, client: str) -> OpenBucket:
@@ -146,10 +124,10 @@ class AccessCache:
             except CloudlessError as error:
                 if error.reason not in ("NoSuchBucket", "AccessDenied", "InvalidAccessKeyId"):
                     raise
-                self._seen_public.drop(entry)
-                self._not_public.put(entry, translate(error if error.reason == "NoSuchBucket" else not_public()))
+                self._seen_public.pop(entry, None)
+                self._not_public[entry] = translate(error if error.reason == "NoSuchBucket" else not_public())
                 return False
-            self._seen_public.put(entry, True)
+            self._seen_public[entry] = True
             return True
 
         while (opened := self._buckets.get(entry)) is None:
@@ -161,12 +139,12 @@ class AccessCache:
     def forget_bucket(self, *, key_id: str, name: str) -> None:
         """Drops the bucket's cached entries for this key and for unsigned access, and its CORS rules."""
         for cached_id in (key_id, *UNSIGNED_KEYS):
-            self._buckets.drop((cached_id, name))
-            self._not_public.drop((cached_id, name))
-        self._cors.drop(name)
+            self._buckets.pop((cached_id, name), None)
+            self._not_public.pop((cached_id, name), None)
+        self._cors.pop(name, None)
 
     def forget_key(self, key_id: str) -> None:
-        self._keys.drop(key_id)
+        self._keys.pop(key_id, None)
 
     async def _look_up(self, name: tuple[str, str], client: str | None, fetch: Callable[[], Awaitable[bool]]) -> None:
         """Runs `fetch`, or joins another request's identical lookup. A lookup that finds nothing counts against
@@ -187,7 +165,7 @@ class AccessCache:
     def _charge(self, client: str) -> list[TokenBucket]:
         """Counts a lookup against the client's and the global rate limiter, and returns both. Raises SlowDown."""
         allowances = [self._clients.get(client) or _allowance(*MISSES_PER_CLIENT), self._all_clients]
-        self._clients.put(client, allowances[0])
+        self._clients[client] = allowances[0]
         if not all(allowance.left(self._clock()) >= 1 for allowance in allowances):
             raise S3Error("SlowDown", "too many requests have named unknown access keys or buckets; retry later")
         for allowance in allowances:

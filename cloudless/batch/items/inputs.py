@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import hashlib
 import json
 import os
@@ -13,6 +12,7 @@ from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
 
 from cloudless.batch.core import batches
+from cloudless.core.syntax import saved_text
 from cloudless.errors import InvalidArgument
 
 ITEMS_MAX: Final = 1_000_000
@@ -23,7 +23,6 @@ _NAME_BYTES_MAX: Final = 200
 _SHOWN_CHARS_MAX: Final = 200
 # What some file system refuses or drops, and what would hide a directory or look like a flag.
 _UNSAFE: Final = re.compile(r'[\x00-\x1f\x7f/\\:*?"<>|%~]|^[.-]|[. ]\Z')
-_BOMS: Final = ((codecs.BOM_UTF8, "utf-8-sig"), (codecs.BOM_UTF16_LE, "utf-16"), (codecs.BOM_UTF16_BE, "utf-16"))
 
 
 class BucketObject(NamedTuple):
@@ -71,7 +70,7 @@ def lines_of(data: bytes, *, null: bool = False, keeps_empty: bool = False) -> l
     if len(data) > LIST_BYTES_MAX:
         raise _refused(f"the list of inputs has more than {LIST_BYTES_MAX // 2**20} MiB", "split it")
     try:
-        text = data.decode(next((codec for bom, codec in _BOMS if data.startswith(bom)), "utf-8"))
+        text = saved_text.decode(data)
     except UnicodeDecodeError as error:
         line = data[: error.start].count(b"\0" if null else b"\n") + 1
         raise _refused(f"line {line} of the inputs is not UTF-8", "convert them, such as with iconv") from None

@@ -20,6 +20,7 @@ import msgspec
 from cloudless.batch.core import artifacts
 from cloudless.batch.software import requirement_files
 from cloudless.batch.transfer.contents import Content, Extent
+from cloudless.core.syntax import saved_text
 from cloudless.host import caches
 
 _FORMAT: Final = 1
@@ -65,7 +66,7 @@ def lists_in(listed: Path, home: Path) -> list[object] | None:
             data = (path := todo.pop()).read_bytes()
         except (OSError, ValueError):
             return None
-        text = requirement_files.text_of(data)
+        text = saved_text.decode(data, "replace")
         found.append((data, [os.environ.get(name) for name in _VARIABLE.findall(text)]))
         todo += requirement_files.included_by(text, path.parent)
         places += _LINKS.findall(text)

@@ -20,6 +20,7 @@ from cloudless.batch.software import conda_archive, environment_cache, programs,
 from cloudless.batch.software.environment_cache import Entry
 from cloudless.batch.software.packages import Requirements
 from cloudless.batch.transfer.contents import Content
+from cloudless.core.syntax import saved_text
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.host.python_packages import installation
 from cloudless.host.python_packages.interpreter import Interpreter
@@ -128,9 +129,8 @@ class Environments:
             if (entry := environment_cache.load(key)) is None:
                 self._note(f"installing the packages of {wanted.origin} for {python}")
                 # A package that the user lists keeps the listed version, even if a program brings another.
-                words = set(
-                    re.findall(r"[\w.]+", listed.read_text("latin-1").replace("\0", "").replace("-", "_").lower())
-                )
+                text = saved_text.decode(listed.read_bytes(), "replace")
+                words = set(re.findall(r"[\w.]+", text.replace("-", "_").lower()))
                 is_local = installation.install(
                     listed,
                     directory,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ast
-import codecs
 import json
 import re
 import sys
@@ -16,6 +15,7 @@ import msgspec
 
 from cloudless.batch.model import MapOptions
 from cloudless.batch.software.missing import hint
+from cloudless.core.syntax import saved_text
 from cloudless.errors import InvalidArgument
 
 __all__ = ["OFFICIAL_IMAGE", "Requirements", "hint", "requirements_of"]
@@ -210,9 +210,7 @@ def _parse_dependencies(text: str, origin: object, *, table: str = "") -> _Depen
 
 def text_of(path: Path) -> str:
     """Returns the file's UTF-8 or UTF-16 text with LF newlines; refuses an unreadable or huge file."""
-    data = _read(path)
-    is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    return data.decode("utf-16" if is_wide else "utf-8-sig", "replace").replace("\r\n", "\n")
+    return saved_text.decode(_read(path), "replace").replace("\r\n", "\n")
 
 
 def _read(path: Path) -> bytes:

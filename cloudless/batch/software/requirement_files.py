@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import itertools
-import os
 import re
 import urllib.parse
 import urllib.request
@@ -14,6 +13,7 @@ from typing import Final
 
 from cloudless.batch.files import trees
 from cloudless.batch.software.packages import Requirements
+from cloudless.core.syntax import saved_text
 
 LISTS_MAX: Final = 100
 _ENTRIES_MAX: Final = 20_000  # of a project's directory
@@ -26,9 +26,8 @@ _SOURCES: Final = (".py", ".toml", ".cfg")
 _TOML: Final = (".toml", ".lock")
 
 
-def text_of(data: bytes) -> str:
-    """Decodes a list well enough to find paths in it, also from UTF-16."""
-    return os.fsdecode(data.replace(b"\0", b"").lstrip(b"\xff\xfe\xef\xbb\xbf"))
+def _text_of(path: Path) -> str:
+    return saved_text.decode(path.read_bytes(), "replace")
 
 
 def included_by(text: str, directory: Path) -> list[Path]:
@@ -49,11 +48,11 @@ def digests(wanted: Requirements) -> list[str]:
     todo = [(home, "\n".join(wanted.listed), _LOCAL)]
     with contextlib.suppress(OSError):
         if (file := wanted.file) is not None:
-            todo.append((home, text_of(file.read_bytes()), _LOCAL_IN_TOML if file.suffix in _TOML else _LOCAL))
+            todo.append((home, _text_of(file), _LOCAL_IN_TOML if file.suffix in _TOML else _LOCAL))
     for directory, text, local in itertools.islice(todo, LISTS_MAX):  # it grows meanwhile
         for path in included_by(text, directory):
             with contextlib.suppress(OSError, ValueError):
-                todo.append((path.parent, text_of(path.read_bytes()), _LOCAL))
+                todo.append((path.parent, _text_of(path), _LOCAL))
                 found.append(trees.digest_of(path))
         for location in local.findall(text):
             with contextlib.suppress(OSError, ValueError):

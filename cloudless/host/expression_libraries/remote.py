@@ -19,6 +19,7 @@ import msgspec
 
 from cloudless.errors import FailedPrecondition, Internal
 from cloudless.host import package_tools
+from cloudless.host.caches import cache_directory
 from cloudless.host.expression_libraries import server
 from cloudless.host.python_packages.pip_settings import PipSettings
 
@@ -50,7 +51,7 @@ class Server:
                 self._process.communicate()
                 said.seek(0)
                 raise ImportError(" ".join(said.read().split())[-300:]) from None
-        self._owner = os.getpid()
+        self._owner = os.getpid()  # the process that may use the pipes; 0 while they are out of step
 
     def ask(self, *request: object) -> Any:
         """Raises what the library raises. If the process is gone, raises Internal: that is no result of the expression,
@@ -58,6 +59,8 @@ class Server:
         with self._lock:
             try:
                 if self._owner != os.getpid():  # a forked child shares the pipes of its parent
+                    with contextlib.suppress(OSError):
+                        self._process.stdin.close()
                     self._launch()
                 server.send(self._process.stdin, request)
                 self._owner = 0  # an interrupt would leave this answer in the pipe for the next request
@@ -100,8 +103,8 @@ def _python_by_uv() -> Iterator[str]:
 
 
 def _environment_of_uv() -> dict[str, str]:
-    cache_directory = {"UV_CACHE_DIR": str(package_tools.cache_directory("uv"))}
-    return cache_directory | PipSettings().environment(Path.cwd(), has_own_index=False)
+    own_cache = {"UV_CACHE_DIR": str(cache_directory("uv"))}
+    return own_cache | PipSettings().environment(Path.cwd(), has_own_index=False)
 
 
 @dataclass(frozen=True)

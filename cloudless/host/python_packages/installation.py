@@ -13,6 +13,7 @@ from typing import Final
 
 from packaging.utils import canonicalize_name
 
+from cloudless.core.syntax import saved_text
 from cloudless.errors import FailedPrecondition
 from cloudless.host import caches, package_tools
 from cloudless.host.python_packages import locks
@@ -100,8 +101,8 @@ class _Uv:
         """Finds uv, and derives its environment and options from pip's settings and the requirements."""
         self._requirements, self._directory, self._scratch, self._python = requirements, directory, scratch, python
         self._program, settings = package_tools.uv(), PipSettings()
-        content = requirements.read_bytes().replace(b"\0", b"")  # the zero bytes of UTF-16
-        has_own_index = re.search(rb"(?m)^\W*(?<=-)(i\b|index-url)", content) is not None
+        content = saved_text.decode(requirements.read_bytes(), "replace")
+        has_own_index = re.search(r"(?m)^\W*(?<=-)(i\b|index-url)", content) is not None
         self._environment = settings.environment(directory, has_own_index=has_own_index)
         # A compiler here would build for the wrong platform, and take minutes to do so.
         self._environment |= {"CC": "false", "CXX": "false", "CARGO": "false", "PYTHONDONTWRITEBYTECODE": "1"}
@@ -111,7 +112,7 @@ class _Uv:
             self._options.append("--no-config")
             self._environment.setdefault("UV_INDEX_STRATEGY", "unsafe-best-match")
         self.built: set[str] = set()
-        self.builds_any = re.search(rb"(?m)^\s*(-e|--editable)\b", content) is not None
+        self.builds_any = re.search(r"(?m)^\s*(-e|--editable)\b", content) is not None
 
     def install(self, target: Path, provided: Collection[str], never_built: Collection[str]) -> str:
         """Runs one attempt to install the requirements into `target`. Returns why it failed, or an empty string."""

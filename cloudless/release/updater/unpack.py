@@ -1,11 +1,10 @@
 """Turns a staged release into a release directory. Only the updater's private copy is verified and unpacked."""
 
 import os
-import shutil
 import tarfile
 import zlib
 from collections.abc import Collection
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import Final
 
 from cloudless.host.files import write_atomic
@@ -78,37 +77,17 @@ def _unpack_archive(path: Path, top: Path) -> None:
             _extract(archive, top)
     except (tarfile.TarError, EOFError, zlib.error, KeyError, FileExistsError, NotADirectoryError) as error:
         raise _malformed(str(error)) from None
-    for directory, directories, names in os.walk(top):
-        for entry in (Path(directory, name) for name in (*directories, *names)):
-            if entry.is_symlink() and not Path(os.path.realpath(entry)).is_relative_to(top.resolve()):
-                raise _malformed(f"the link {entry.relative_to(top)} leaves it")
 
 
 def _extract(archive: tarfile.TarFile, into: Path) -> None:
-    """Extracts the archive within limits. Creates links last, so that nothing is written through one; Python 3.11.2 has
-    no extraction filters."""
-    members, size_bytes = [], 0
-    for member in archive:
-        name = PurePosixPath(member.name)
-        if name.is_absolute() or ".." in name.parts or member.isdev():
-            raise _malformed(f"{member.name[:200]!r} is a device, or lies outside of it")
-        members.append(member)
+    size_bytes = 0
+    for count, member in enumerate(archive, 1):
         size_bytes += member.size + _BLOCK_BYTES
-        if len(members) > MEMBERS_MAX or size_bytes > UNPACKED_BYTES_MAX:
+        if count > MEMBERS_MAX or size_bytes > UNPACKED_BYTES_MAX:
             raise _malformed(f"it has more than {MEMBERS_MAX} files or {UNPACKED_BYTES_MAX} bytes")
     check_space(into.parent, size_bytes)
     into.mkdir()
-    for member in members:
-        path = into / member.name
-        (path if member.isdir() else path.parent).mkdir(parents=True, exist_ok=True)
-        if not member.issym() and (source := archive.extractfile(member)) is not None:
-            with path.open("xb") as file:
-                shutil.copyfileobj(source, file)
-                os.fchmod(file.fileno(), 0o755 if member.mode & 0o100 else 0o644)
-            os.utime(path, (member.mtime, member.mtime))  # bytecode is valid only for its source's time
-    for member in members:
-        if member.issym():
-            (into / member.name).symlink_to(member.linkname)
+    archive.extractall(into, filter="data")
 
 
 def _malformed(cause: str) -> ReleaseRefused:

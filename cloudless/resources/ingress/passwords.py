@@ -18,7 +18,6 @@ _NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@+-]{0,127}")
 _BCRYPT: Final = re.compile(r"\$2[aby]\$([0-9]{2})\$[./A-Za-z0-9]{53}")
 _SHA_CRYPT: Final = re.compile(r"\$([56])\$(?:rounds=([1-9][0-9]{3,8})\$)?[./A-Za-z0-9]{1,16}\$([./A-Za-z0-9]+)")
 _CHEAP: Final = re.compile(r"\$(1|apr1)\$[./A-Za-z0-9]{1,8}\$[./A-Za-z0-9]{22}|\{SHA\}[+/A-Za-z0-9]{27}=")
-_ALPHABET: Final = "./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 _ROUNDS: Final = 1000  # the fewest that the format allows
 REMEDY: Final = "write the users with `htpasswd -B`, or use the keys username and password"
 
@@ -70,26 +69,7 @@ def users_of(values: Mapping[str, bytes], *, seed: str) -> dict[str, str]:
         raise BadUsers("the user name is not made of letters, digits and _.@+-")
     if not 0 < len(password) <= PASSWORD_BYTES_MAX or b"\0" in password:
         raise BadUsers(f"the password must have 1 to {PASSWORD_BYTES_MAX} bytes, none of them zero")
-    return {name: sha256_crypt(password, hashlib.sha256(seed.encode()).hexdigest()[:16])}
+    from passlib.hash import sha256_crypt  # only coordinators have it
 
-
-def sha256_crypt(password: bytes, salt_text: str) -> str:
-    """Hashes a password by Ulrich Drepper's "Unix crypt using SHA-256". Python 3.13 removed the crypt module."""
-
-    def digest(data: bytes) -> bytes:
-        return hashlib.sha256(data).digest()
-
-    def repeated(data: bytes, length: int) -> bytes:
-        return (data * (length // len(data) + 1))[:length]
-
-    salt, length = salt_text.encode(), len(password)
-    alternate = digest(password + salt + password)
-    bits = b"".join(alternate if length >> bit & 1 else password for bit in range(length.bit_length()))
-    result = digest(password + salt + repeated(alternate, length) + bits)
-    p, s = repeated(digest(password * length), length), repeated(digest(salt * (16 + result[0])), len(salt))
-    for n in range(_ROUNDS):
-        first, last = (p, result) if n % 2 else (result, p)
-        result = digest(first + (s if n % 3 else b"") + (p if n % 7 else b"") + last)
-    groups = [[result[(21 * n + 10 * k) % 30] for k in range(3)] for n in range(10)] + [[0, result[31], result[30]]]
-    text = "".join(_ALPHABET[int.from_bytes(group) >> shift & 63] for group in groups for shift in (0, 6, 12, 18))
-    return f"$5$rounds={_ROUNDS}${salt_text}${text[:43]}"
+    salt = hashlib.sha256(seed.encode()).hexdigest()[:16]
+    return {name: sha256_crypt.using(rounds=_ROUNDS, salt=salt).hash(password)}

@@ -1,10 +1,10 @@
 """Authenticates a call: checks the bearer token or the verified client certificate against the replicated state."""
 
 import dataclasses
-from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import TYPE_CHECKING, Any
 
+from cachetools import FIFOCache
 from prometheus_client import Counter
 
 from cloudless.aio.clock import Clock
@@ -83,7 +83,7 @@ class Authentication:
         self._trust_domain = trust_domain
         self._state = state
         self._clock = clock
-        self._known: OrderedDict[bytes, _CachedCertificate] = OrderedDict()
+        self._known = FIFOCache[bytes, _CachedCertificate](_CACHE_SIZE)
         self._sweep_at = _SWEEP_SIZE_MIN  # the cache size that triggers the next sweep
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
@@ -185,8 +185,6 @@ class Authentication:
         )
         if len(self._known) >= self._sweep_at:
             self._forget_expired()
-        if len(self._known) > _CACHE_SIZE:
-            self._known.popitem(last=False)
         return known
 
     def _forget_expired(self) -> None:

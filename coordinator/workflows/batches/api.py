@@ -4,10 +4,11 @@ import asyncio
 import contextlib
 import itertools
 import weakref
-from collections import Counter, OrderedDict
+from collections import Counter
 from collections.abc import Collection
 from typing import Final
 
+from cachetools import FIFOCache
 from prometheus_client import Counter as Metric
 
 from cloudless.api.v1 import batch_pb2 as pb
@@ -71,7 +72,7 @@ class Exchanges:
     def __init__(self, engine: RunEngine) -> None:
         self._engine = engine
         self._changed: weakref.WeakValueDictionary[tuple[str, ...], asyncio.Event] = weakref.WeakValueDictionary()
-        self._copied: OrderedDict[tuple[int, int], set[str]] = OrderedDict()
+        self._copied = FIFOCache[tuple[int, int], set[str]](_COPIED_MAX)
         engine.index.on_run.append(self._on_run)
 
     def _on_run(self, _namespace: str, _run_id: int, added: Collection[Entry]) -> None:
@@ -117,8 +118,6 @@ class Exchanges:
             if item.speculative:
                 COPIES.inc()
                 self._copied.setdefault((item.id.run, item.id.token), set()).add(worker.replica.node_id)
-        while len(self._copied) > _COPIED_MAX:
-            self._copied.popitem(last=False)
         return answer
 
     def _knows(self, namespace: str, item: pb.ItemId) -> bool:

@@ -1,8 +1,9 @@
 """Decodes stored runs and graphs, and keeps the recently used ones."""
 
-from collections import OrderedDict
 from functools import lru_cache
 from typing import Final
+
+from cachetools import LRUCache
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.core.records import LiveRun, WorkflowVersion, find_version
@@ -27,16 +28,13 @@ def version_of(state: State, live: LiveRun) -> WorkflowVersion:
 
 class RunCache:
     def __init__(self) -> None:
-        self._runs: OrderedDict[int, tuple[LiveRun, Run]] = OrderedDict()
+        self._runs = LRUCache[int, tuple[LiveRun, Run]](_RUNS_KEPT)
 
     def decode(self, live: LiveRun) -> Run:
         """Returns the decoded run, from the cache if its record is unchanged."""
-        known = self._runs.pop(live.id, None)
+        known = self._runs.get(live.id)
         if known is None or known[0] is not live:
-            known = live, run.decode(live.parts, known and (known[0].parts, known[1]))
-        self._runs[live.id] = known
-        if len(self._runs) > _RUNS_KEPT:
-            self._runs.popitem(last=False)
+            known = self._runs[live.id] = live, run.decode(live.parts, known and (known[0].parts, known[1]))
         return known[1]
 
     def forget(self, run_id: int) -> None:

@@ -49,12 +49,13 @@ def validate(
         raise usage("no file was given", "name files or directories, or - for stdin")
     with borrowed_libraries():
         found = manifests.read_all(app, (*files, *paths), recursive=recursive).of(WorkflowManifest)
+        workflows = [(doc, compile_workflow(doc.metadata, doc.spec)) for doc in found]
     if not found:
         remedy = "`cloudlessctl apply --dry-run` checks other kinds"
         raise InvalidArgument(f"there is no workflow in {', '.join((*files, *paths))}", remedy=remedy)
     items: list[dict[str, Any]] = []
-    for doc in found:
-        compiled, name = compile_workflow(doc.metadata, doc.spec), doc.metadata.name
+    for doc, compiled in workflows:
+        name = doc.metadata.name
         if compiled.definition is None:  # `read_all` has refused all but those that this installation cannot check
             raise FailedPrecondition(f"cannot check workflow/{name}: {compiled.violations[0]}", reason="FeatureMissing")
         steps = sum(not node.hidden for node in compiled.definition.nodes[1:])

@@ -6,6 +6,8 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
+from cloudless.core.syntax import saved_text
+
 TEXT_BYTES_MAX: Final = 4 * 2**20
 _CODE: Final = (".py", ".sql", ".sh", ".bash", ".j2", ".jinja", ".html")
 _SYSTEM: Final = ("/etc", "/home", "/mnt", "/opt", "/srv", "/tmp", "/usr", "/var", "/var/tmp")  # noqa: S108
@@ -17,7 +19,7 @@ def text_of(path: Path) -> str:
         return ""
     with path.open("rb") as file:
         data = file.read(TEXT_BYTES_MAX)
-    text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig", "replace")
+    text = saved_text.decode(data, "replace")
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 

@@ -1,10 +1,10 @@
 """Builds a JSON value from `--input`, `-f` and `--set`: a run's input, its variables, or the answer to a form."""
 
-import codecs
 import json
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
+from cloudless.core.syntax import saved_text
 from cloudless.ctl.arguments import read_input, usage
 from cloudless.errors import InvalidArgument
 from cloudless.workflow.engine.limits import VALUE_BYTES_MAX
@@ -70,8 +70,8 @@ def _read(file: str) -> object:
     if len(data) > FILE_BYTES_MAX:
         limit = f"{name} is too large: a value may have {VALUE_BYTES_MAX // 1024} KiB"
         raise InvalidArgument(limit, reason="ValueTooLarge", remedy="put large data into a bucket, and pass its key")
-    try:  # PowerShell writes UTF-16
-        text = data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")
+    try:
+        text = saved_text.decode(data)
     except UnicodeDecodeError as error:
         line = data.count(b"\n", 0, error.start) + 1
         raise usage(f"{name}:{line}: the file is not UTF-8 text", "save it as UTF-8") from None

@@ -9,8 +9,8 @@ import pytest
 import yaml
 from prometheus_client import REGISTRY
 
-from cloudless.dev import dashboards
 from cloudless.testing.fixtures.prometheus import program
+from cloudless.testing.generators import dashboards
 
 ALERTS = Path(__file__).parents[3] / "deployments/prometheus/alerts.yml"
 TARGET = 'job="cloudless", instance="n1", component="agent"'

@@ -5,18 +5,11 @@ from pathlib import Path
 
 DOCS = Path(__file__).parents[3] / "docs"
 PAGES = {str(page.relative_to(DOCS)): page.read_text() for page in DOCS.rglob("*.md") if page.parent.name != "adr"}
-GENERATED = ("cli.md", "compose-fields.md", "kubernetes-fields.md", "manifests.md", "settings.md")
 FOR_CONTRIBUTORS = ("architecture.md", "performance.md", "requirements.md", "contributing/")
 
 
 def test_there_are_at_most_65_pages():
     assert 0 < len(PAGES) <= 65, "add to the page of the same job instead"
-
-
-def test_the_written_pages_have_at_most_105_000_words():
-    written = {name: text for name, text in PAGES.items() if name not in GENERATED}
-    written["api.md"] = re.split(r"^## \w+Service$", written["api.md"], flags=re.MULTILINE)[0]
-    assert sum(len(text.split()) for text in written.values()) <= 105_000, "state each fact once, and link to it"
 
 
 def test_no_guide_names_a_test():

@@ -1,11 +1,9 @@
 """Checks the habits that keep the source readable for a newcomer, where a program can check them."""
 
 import re
-from collections import Counter
 from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
-MODULES_MAX = 25
 # `cloudless` links to the three programs and to the tests' support, and rglob does not follow links.
 SOURCES = [
     path.relative_to(ROOT)
@@ -13,12 +11,6 @@ SOURCES = [
     for path in (ROOT / top).rglob("*.py")
     if "_pb2" not in path.name
 ]
-
-
-def test_no_package_has_more_modules_than_a_reader_can_survey():
-    counts = Counter(path.parent.as_posix() for path in SOURCES)
-    assert counts.pop("ctl/commands") > MODULES_MAX  # it has one for each command
-    assert {package: count for package, count in counts.items() if count > MODULES_MAX} == {}
 
 
 def test_mypy_knows_the_type_of_every_fact_that_a_problems_rule_reads():

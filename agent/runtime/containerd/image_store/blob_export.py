@@ -5,9 +5,10 @@ permissions.
 """
 
 import contextlib
-from collections import OrderedDict
 from collections.abc import AsyncGenerator
 from typing import Final
+
+from cachetools import FIFOCache
 
 from cloudless.agent.images import reference as references
 from cloudless.agent.images.documents import INDEX_DEPTH_MAX, BadDocument, check_descriptor, parse_manifest
@@ -25,7 +26,7 @@ class BlobExporter:
 
     def __init__(self, client: Client) -> None:
         self._client = client
-        self._parts: OrderedDict[str, frozenset[str]] = OrderedDict()  # by the image's target digest
+        self._parts = FIFOCache[str, frozenset[str]](_KNOWN_MAX)  # by the image's target digest
 
     async def blob(self, repository: str, digest: str) -> ImageBlob:
         """Returns a blob's size and reader, if a local image of the repository has it. Raises NotFound(BlobNotFound),
@@ -57,8 +58,6 @@ class BlobExporter:
         known = self._parts.get(target)
         if known is None:
             known = frozenset(await self._walk(target, depth=0))
-            if len(self._parts) >= _KNOWN_MAX:
-                self._parts.popitem(last=False)
             self._parts[target] = known
         return known
 

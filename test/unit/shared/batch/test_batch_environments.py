@@ -434,7 +434,9 @@ def test_gpus_and_shared_memory_need_a_container_and_keep_the_label_of_released_
 
 
 def test_a_tool_is_fetched_on_first_use_in_the_tested_version_or_the_error_names_the_extra(monkeypatch):
-    assert set(package_tools.PINS.values()) <= set(checkout.beside("constraints/constraints.txt").read_text().split())
+    assert set(package_tools.PINS.values()) <= set(
+        checkout.beside("constraints/constraints.txt").read_text().replace(";", " ").split()
+    )
     monkeypatch.setattr(sys, "path", sys.path.copy())
     monkeypatch.setitem(package_tools.PINS, "fetched", "fetched==1")
     with pytest.raises(FailedPrecondition) as caught:

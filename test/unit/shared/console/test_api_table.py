@@ -1,6 +1,6 @@
 from cloudless.client._calls.rpcs import rpcs
 from cloudless.console import api_table
-from cloudless.dev import console_table
+from cloudless.testing.generators import console_table
 
 
 def test_the_table_matches_the_coordinators_declarations():

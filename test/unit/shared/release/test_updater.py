@@ -254,7 +254,7 @@ def test_a_linked_request_is_dropped_and_its_target_is_kept(device: Device, seco
     "members",
     [
         [("../escaped", tarfile.REGTYPE, "")],
-        [("{tmp}/escaped", tarfile.REGTYPE, "")],
+        [("{tmp}/escaped", tarfile.REGTYPE, ""), ("/../escaped", tarfile.REGTYPE, "")],
         [("out", tarfile.SYMTYPE, "{tmp}"), ("out/escaped", tarfile.REGTYPE, "")],
         [("out", tarfile.SYMTYPE, "../..")],
         [("hard", tarfile.LNKTYPE, "{tmp}/key.json")],

@@ -185,16 +185,6 @@ async def test_unknown_keys_cost_few_calls_and_do_not_lock_out_known_ones(client
     assert (await client.send("GET", "/b/k")).body == b"x"
 
 
-def test_the_cache_is_bounded_in_size_and_time():
-    now = [0.0]
-    cache = access.Cache(10, lambda: now[0])
-    for n in range(access.ENTRIES_MAX + 1):
-        cache.put(n, "v")
-    assert (cache.get(0), cache.get(1)) == (None, "v")
-    now[0] = 10
-    assert cache.get(1) is None
-
-
 @pytest.mark.parametrize("body", [b"small", LARGE], ids=["small", "large"])
 async def test_a_wrong_or_truncated_body_is_not_committed(client, store, body):
     answer = await client.send("PUT", "/b/k", body, wire=body[:-1] + b"!")

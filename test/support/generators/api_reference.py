@@ -1,7 +1,7 @@
 """Generates the API reference from the .proto files: the HTTP gateway's OpenAPI document and docs/api.md.
 
 python -m grpc_tools.protoc -Iproto --include_imports --include_source_info --descriptor_set_out=api.pb ...
-python -m cloudless.dev.api_reference api.pb openapi.json api.md
+python -m cloudless.testing.generators.api_reference api.pb openapi.json api.md
 """
 
 import json

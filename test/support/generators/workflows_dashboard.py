@@ -3,8 +3,8 @@ gauge."""
 
 from typing import Final
 
-from cloudless.dev.panels import Dashboard, Panel, stat
-from cloudless.dev.promql import quantiles, rates
+from cloudless.testing.generators.panels import Dashboard, Panel, stat
+from cloudless.testing.generators.promql import quantiles, rates
 
 _OF: Final = '{namespace=~"$namespace"}'
 

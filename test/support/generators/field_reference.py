@@ -1,6 +1,6 @@
 """Writes the reference of Kubernetes and Compose fields from the tables that the translators apply.
 
-Usage: python -m cloudless.dev.field_reference DOCS_DIRECTORY
+Usage: python -m cloudless.testing.generators.field_reference DOCS_DIRECTORY
 """
 
 import re

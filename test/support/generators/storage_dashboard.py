@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from cloudless.dev.panels import Dashboard, Panel, by_instance, stat
-from cloudless.dev.promql import RATE, quantiles, rates
+from cloudless.testing.generators.panels import Dashboard, Panel, by_instance, stat
+from cloudless.testing.generators.promql import RATE, quantiles, rates
 
 
 def _max_stat(title: str, series: str, *limits: float) -> Panel:

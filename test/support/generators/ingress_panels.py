@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from cloudless.dev.panels import Panel
-from cloudless.dev.promql import RATE, rates
+from cloudless.testing.generators.panels import Panel
+from cloudless.testing.generators.promql import RATE, rates
 
 _ROUTE: Final = "{{host}}{{path}}"
 

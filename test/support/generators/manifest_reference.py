@@ -1,6 +1,6 @@
 """Writes the reference of native manifests from what `cloudlessctl explain` knows.
 
-Usage: python -m cloudless.dev.manifest_reference >docs/manifests.md
+Usage: python -m cloudless.testing.generators.manifest_reference >docs/manifests.md
 """
 
 import re

@@ -1,6 +1,6 @@
 """Prints the reference of settings and metrics, from their declarations.
 
-Usage: python -m cloudless.dev.settings_reference
+Usage: python -m cloudless.testing.generators.settings_reference
 """
 
 import ast
@@ -16,7 +16,7 @@ from cloudless import config
 from cloudless.config.fields import Leaf
 from cloudless.config.values import show
 
-_TOP: Final = Path(__file__).parents[2]
+_TOP: Final = Path(__file__).parents[3]
 _SOURCES: Final = {"the coordinator": "coordinator", "the agent": "agent", "both": "cloudless"}
 _METRIC_NAME: Final = re.compile(r"cloudless_[a-z0-9_]+")
 _METRIC_TYPE: Final = re.compile(r"Counter|Gauge|Histogram|Summary|Info")

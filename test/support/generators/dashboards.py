@@ -1,7 +1,7 @@
 """Defines the Grafana dashboards: their rows, panels and queries.
 
-`make docs` writes them to deployments/grafana/dashboards (`python -m cloudless.dev.dashboards DIRECTORY`). A test runs
-every query against a real Prometheus that scrapes a running fabric.
+`make docs` writes them to deployments/grafana/dashboards. A test runs every query against a real Prometheus that
+scrapes a running fabric.
 """
 
 import json
@@ -9,11 +9,11 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from cloudless.dev.ingress_panels import INGRESS_ROW
-from cloudless.dev.panels import Dashboard, Panel, build, by_instance, stat
-from cloudless.dev.promql import RATE, per_second, quantiles, rates
-from cloudless.dev.storage_dashboard import STORAGE
-from cloudless.dev.workflows_dashboard import WORKFLOWS
+from cloudless.testing.generators.ingress_panels import INGRESS_ROW
+from cloudless.testing.generators.panels import Dashboard, Panel, build, by_instance, stat
+from cloudless.testing.generators.promql import RATE, per_second, quantiles, rates
+from cloudless.testing.generators.storage_dashboard import STORAGE
+from cloudless.testing.generators.workflows_dashboard import WORKFLOWS
 
 FABRIC: Final = Dashboard(
     name="fabric",

@@ -1,4 +1,4 @@
-"""Generates the blocking client from the asyncio client: `python -m cloudless.dev.blocking_client DIRECTORY`."""
+"""Generates the blocking client from the asyncio client, in the directory that its argument names."""
 
 import re
 import subprocess
@@ -6,7 +6,9 @@ import sys
 from pathlib import Path
 from typing import Final
 
-_PACKAGE: Final = Path(__file__).parents[1] / "client"
+import cloudless
+
+_PACKAGE: Final = Path(cloudless.__file__).parent / "client"
 _SUBSTITUTIONS: Final = (
     (r'\A""".*"""\n', '"""Generated from `{source}` by `make docs`; do not edit."""\n'),
     (r"The tasks of one event loop may", "Several threads may"),

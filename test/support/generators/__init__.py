@@ -1,0 +1,1 @@
+"""Generates the references, the dashboards and the blocking client: see scripts/docs."""
