@@ -27,9 +27,10 @@ def _size_bytes(top: Path, seen: set[tuple[int, int]]) -> int:
         with contextlib.suppress(OSError):
             status = os.lstat(path := pending.pop())
             device = status.st_dev if device is None else device
-            if status.st_dev != device or (identity := (device, status.st_ino)) in seen:
+            is_directory, identity = stat.S_ISDIR(status.st_mode), (status.st_dev, status.st_ino)
+            # On an overlay, a file has the device of its layer, so only a directory shows a mount point.
+            if identity in seen or (is_directory and status.st_dev != device):
                 continue
-            is_directory = stat.S_ISDIR(status.st_mode)
             if is_directory or status.st_nlink > 1:
                 seen.add(identity)
             size_bytes += 512 * status.st_blocks if hasattr(status, "st_blocks") else status.st_size
