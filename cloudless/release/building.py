@@ -4,6 +4,7 @@ Unsigned files lie in `build/release/DIGEST`, and releases in `dist/VERSION-SERI
 are in the checkout, or else in the user's cache directory, which also has the packages and tools that builds share.
 """
 
+import contextlib
 import os
 import shutil
 import sys
@@ -84,6 +85,22 @@ def ensure_release(
         return latest.resolve()
     finally:
         lock.release()
+
+
+def discard_light_builds() -> None:
+    """Deletes what light builds have left beside their signed releases. A fabric needs one for each architecture, and
+    the full builds of its upgrades use none of it. A checkout keeps it, because its sources change."""
+    import filelock
+
+    cache = caches.root() / "release"
+    if checkout.find() is None and cache.exists():
+        with contextlib.suppress(OSError), filelock.FileLock(cache / "lock", blocking=False):  # Timeout is one
+            for segment in cache.glob("packages/*.light.gz"):
+                segment.unlink()
+            for directory in (*cache.glob("packages/interpreter-*"), *cache.glob("build/release/*-light")):
+                # Renamed first, so that no build takes the rest of an interrupted deletion for the whole.
+                shutil.rmtree(cache / "scratch", ignore_errors=True)
+                shutil.rmtree(directory.rename(cache / "scratch"))
 
 
 def built_release(release_id: str) -> Path | None:

@@ -53,7 +53,7 @@ until [ -e /results/done ]; do sleep 1; done
 MAP = "cloudlessctl map photos/*.jpg --results {}/ {} -- python resize.py {{}}"
 COPIES = 20
 PYTHON = shutil.which("python3.15", path="/usr/local/bin")
-DOWNLOADED_MB_MAX, KEPT_MB_MAX = 204, 850  # by `start` and `join`; with cloudlessctl itself
+DOWNLOADED_MB_MAX, KEPT_MB_MAX = 204, 850  # by `start` and `join`
 
 
 @pytest.fixture(scope="module")
@@ -143,6 +143,10 @@ def deploy(laptop, name, **fields):
     laptop.type(f"cd {name} && cloudlessctl compose up -d --wait")
 
 
+def home_mb(laptop, directory=""):
+    return int(laptop.fleet[laptop.name].run("du", "-sB1", f"/home/{laptop.user}/{directory}").stdout.split()[0]) / 1e6
+
+
 def follow_the_tutorial(laptop):
     """Runs its blocks in an empty directory, except the one that pulls an image."""
     text = (ROOT / "docs/tutorial.md").read_text().replace(" laptop", " pi")
@@ -160,19 +164,21 @@ BOTH = {("pc", "x86_64"), ("pi", "x86_64")}
 def test_the_first_four_commands_of_the_readme(tmp_path, photos, source):
     with first_laptop(tmp_path, source, photos) as first:
         assert first.type("~/.local/share/pipx/venvs/cloudless/bin/python -V").stdout.startswith("Python 3.15")
-        installed_mb = sum(first.downloads) / 1e6
+        installed_mb, before_mb = sum(first.downloads) / 1e6, home_mb(first)
         shown(first.type("cloudlessctl start"))
         second_laptop(first)
         downloaded_mb = sum(first.downloads) / 1e6 - installed_mb
-        kept_mb = int(first.type("du -sB1 --exclude=.pipx --exclude=photos ~ || :").stdout.split()[0]) / 1e6
-        print(f"pipx fetched {installed_mb:.0f} MB, start and join {downloaded_mb:.0f} MB; {kept_mb:.0f} MB are kept")
-        print(first.type("du -m -d4 -t20M ~ || :").stdout)
+        kept_mb = home_mb(first) - before_mb
+        print(f"pipx fetched {installed_mb:.0f} MB, and keeps {home_mb(first, '.local/share/pipx'):.0f} MB")
+        print(f"start and join fetched {downloaded_mb:.0f} MB, and keep {kept_mb:.0f} MB")
         shown(first.type("cp photos/china.jpg . && cloudlessctl map *.jpg --merge -- python resize.py {}"))
         assert (first.home / "small.jpg").read_bytes().startswith(b"\xff\xd8")
         shown(first.type(MAP.format("out", "")))
         assert workers(first, "out") == BOTH
 
         follow_the_tutorial(first)
+        uses = json.loads(first.type("cloudlessctl disk -o json").stdout)["items"]
+        assert [int(use["sizeBytes"]) > 10**8 for use in uses if use["content"] == "programs"] == [True, True]
         shown(first.type("cloudlessctl disk --free"))
         first.type(MAP.format("freed", "-e PAUSE_S=0"))
         assert workers(first, "freed")

@@ -51,6 +51,7 @@ _UNUSED_OF_PYTHON: Final = re.compile(
 _UNUSED_OF_WHEELS: Final = re.compile(
     r".*\.(pyi|pyx|pxd|c|cpp|h)|[^/]*\.data/.*|numpy/(.*/)?tests/.*|securesystemslib/.*/test_data/.*"
     r"|bazel-project/.*"  # a copy of cel-expr-python's build directory
+    r"|cel_expr_python/ext/ext_(bindings|encoders|lists|proto)\..*"  # 5 to 8 MB each
     r"|botocore/data/(?!(route53|s3|signin|sso|sso-oidc|sts)/)[^/]*/.*"  # DNS-01, S3, and sources of credentials stay
 )
 _LARGE_BYTES: Final = 2**17  # smaller files compress better together

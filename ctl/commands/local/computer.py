@@ -13,7 +13,7 @@ from cloudless.ctl.commands.machine.layout import SYSTEM, Layout
 from cloudless.ctl.commands.machine.ssh import Remote, Running
 from cloudless.ctl.commands.machine.survey import survey
 from cloudless.errors import FailedPrecondition, PermissionDenied
-from cloudless.release import metadata
+from cloudless.release import building, metadata
 
 ROLES: Final = ("coordinator", "agent")
 # Arguments: the role, the directory of the programs, and --user or nothing.
@@ -166,8 +166,6 @@ class LocalInstallation(Installation):
         if self._there:
             return
         if self._local is None:
-            from cloudless.release import building
-
             is_root = not self.machine.layout.for_user
             self._local = building.ensure_release([self.machine.architecture], self._app.note, for_servers=is_root)
         metadata.load(self._local)
@@ -177,6 +175,7 @@ class LocalInstallation(Installation):
         """Offers the release to the fabric, but only if it is a local one."""
         if self._local is not None:
             super().offer_to_fabric()
+            building.discard_light_builds()
 
     def _show(self, line: str) -> None:
         """Shows the installer's progress lines and warnings at once, and keeps its other remarks for the end."""

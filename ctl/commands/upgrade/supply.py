@@ -36,6 +36,7 @@ def add_architectures(app: App, architectures: Sequence[str], current: Sequence[
     # The build may have further bundles, which must not replace those for servers by light ones.
     for_servers = bool(current) and not is_light(current[0])
     upload.upload(app, building.ensure_release(architectures, app.note, for_servers=for_servers), current=True)
+    building.discard_light_builds()
 
 
 def check_buildable(app: App, current: Sequence[release_pb2.Release]) -> None:

@@ -11,12 +11,13 @@ import tomllib
 import zipfile
 from types import SimpleNamespace
 
+import filelock
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 from cloudless.errors import FailedPrecondition
-from cloudless.release import checkout, metadata, parts
+from cloudless.release import building, checkout, metadata, parts
 from cloudless.release.builder import bundle, packages, stripping
 from cloudless.release.builder.packages import MACHINES, PACKAGES, PYTHON, Pin
 from cloudless.testing.missing import require_program
@@ -90,3 +91,30 @@ def test_pip_fetches_the_wheels_that_cannot_be_downloaded_directly(tmp_path, mon
     tools = SimpleNamespace(locate=lambda _: urls, download_wheels=lambda wanted, _: of_pip.extend(wanted))
     bundle.Bundler(cache=tmp_path, own=tmp_path, scratch=tmp_path, tools=tools, light=True)._download_wheels(pins)
     assert ((tmp_path / "a.whl").read_bytes(), of_pip) == (b"a", pins[1:])
+
+
+def test_of_a_light_build_only_the_signed_release_is_kept(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    cache = tmp_path / "cloudless/release"
+    kept = {"dist/1-1/bundle", "packages/a.gz", "build/release/0a/bundle"}
+    light = {"packages/a.light.gz", "packages/interpreter-0a/python", "build/release/0a-light/bundle"}
+    for name in kept | light:
+        (cache / name).parent.mkdir(parents=True, exist_ok=True)
+        (cache / name).touch()
+
+    def after_discarding():
+        building.discard_light_builds()
+        return {str(path.relative_to(cache)) for path in cache.glob("*/**/*") if path.is_file()}
+
+    assert after_discarding() == kept | light, "this is a checkout"
+    monkeypatch.setattr(checkout, "find", lambda: None)
+    with filelock.FileLock(cache / "lock"):
+        assert after_discarding() == kept | light, "another build runs"
+    assert after_discarding() == kept
+
+
+def test_a_bundle_has_the_extensions_of_cel_that_the_programs_import():
+    sources = (path.read_text() for path in (checkout.PACKAGE / "host").rglob("*.py"))
+    imported = {name for text in sources if "cel_expr_python" in text for name in re.findall(r"\bext_[a-z]+", text)}
+    assert imported
+    assert not any(packages._UNUSED_OF_WHEELS.fullmatch(f"cel_expr_python/ext/{name}.so") for name in imported)
