@@ -170,6 +170,7 @@ def test_the_installers_check_refuses_only_to_replace_an_outdated_coordinator(
         (new / name).parent.mkdir(parents=True, exist_ok=True)
         (new / name).write_bytes(content)
     (new / "bin/python").chmod(0o755)
-    command = [new / "bin/python", "-I", "-m", "cloudless.release.updater", "--check"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
-    assert (done.returncode, MESSAGE in done.stderr) == (int(refused), refused), done.stderr
+    for check in (("cloudless.release.updater", "--check"), ("cloudless.release.updater.installer", "check")):
+        command = [new / "bin/python", "-I", "-m", *check]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+        assert (done.returncode, MESSAGE in done.stderr) == (int(refused), refused), done.stderr

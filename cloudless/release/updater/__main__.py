@@ -10,12 +10,10 @@ from pathlib import Path
 import structlog
 import tuf.api.metadata  # noqa: F401 (`--check` must fail without it)
 
-from cloudless.core.oldest_release import RELEASE_SKIPPED
-from cloudless.errors import CloudlessError
 from cloudless.host.files import opened
 from cloudless.release.installation import Installation
+from cloudless.release.updater import predecessor
 from cloudless.release.updater.driver import Updater
-from cloudless.release.updater.predecessor import refuse_skipped_release
 from cloudless.release.updater.systemd import Scripts, Systemd
 
 
@@ -27,7 +25,7 @@ def main() -> int:
     parser.add_argument("--home", type=Path, help="Home directory of an installation without root.")
     given = parser.parse_args()
     if given.check:
-        return _check()
+        return predecessor.check()
     structlog.configure(processors=[structlog.processors.add_log_level, structlog.processors.JSONRenderer()])
     os.umask(0o022)
     installation = Installation(home=given.home)
@@ -43,16 +41,6 @@ def main() -> int:
     # Continue in what is now the good release, which can then remove the release of this process.
     python = str(installation.good.resolve() / "bin/python")
     return os.execv(python, [python, "-I", "-m", "cloudless.release.updater", *sys.argv[1:]])  # noqa: S606
-
-
-def _check() -> int:
-    try:
-        refuse_skipped_release(Path(sys.executable))
-    except CloudlessError as error:
-        if error.reason == RELEASE_SKIPPED:  # a damaged predecessor must not keep a repair out
-            sys.stderr.write(f"{error.message}: {error.remedy}\n")
-            return 1
-    return 0
 
 
 if __name__ == "__main__":

@@ -1,5 +1,6 @@
 """The steps that the script `install` shares with the updater. It holds the lock, and decides which step to take.
 
+check                     fails if the installed coordinator must pass through an earlier release first
 switch RELEASE ROLE...    these roles start from the release
 keep RELEASE              the updater runs from the release and returns to it; a source tree has no updater
 tidy [PROGRAMS]           removes the releases that are not in use; PROGRAMS is the directory of a user's installation
@@ -10,13 +11,15 @@ from pathlib import Path
 
 from cloudless.release import metadata
 from cloudless.release.installation import Installation
-from cloudless.release.updater import releases
+from cloudless.release.updater import predecessor, releases
 
 
 def main(arguments: list[str]) -> None:
-    """Runs the step `switch`, `keep` or `tidy` on the installation, and exits with the usage otherwise."""
+    """Runs the step `check`, `switch`, `keep` or `tidy` on the installation, and exits with the usage otherwise."""
     installation = Installation()
     match arguments:
+        case ["check"]:
+            sys.exit(predecessor.check())
         case ["switch", release, *roles]:
             releases.switch(installation, roles, release=Path(release), replaced=installation.current.resolve())
         case ["keep", release] if Path(release, metadata.TARGETS).exists():

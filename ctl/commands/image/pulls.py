@@ -86,7 +86,8 @@ def prune(
         ),
     ] = "24h",
     force: Annotated[
-        bool, typer.Option("--force", help="Prune also where an older agent would remove images that a rollback needs.")
+        bool,
+        typer.Option("--force", help="Prune also where an outdated agent may remove images that a rollback needs."),
     ] = False,
 ) -> int:
     """Remove unused images from nodes.
