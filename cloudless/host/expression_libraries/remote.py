@@ -32,12 +32,13 @@ class Server:
         """Starts the process, and waits until it has loaded the library. Raises ImportError with its last words."""
         self._lock = threading.Lock()
         self._start = (python, environment)
+        self._process: Any = None
         self._launch()
 
     def _launch(self) -> None:
         python, environment = self._start
         with tempfile.TemporaryFile("w+", errors="replace") as said:
-            self._process: Any = subprocess.Popen(
+            self._process = subprocess.Popen(
                 [*python, "-I", server.__file__],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
@@ -46,12 +47,15 @@ class Server:
                 start_new_session=True,  # Ctrl-C is for the caller, whose exit ends the input
             )
             try:
-                server.receive(self._process.stdout)
+                self._receive()
             except EOFError:
                 self._process.communicate()
                 said.seek(0)
                 raise ImportError(" ".join(said.read().split())[-300:]) from None
         self._owner = os.getpid()  # the process that may use the pipes; 0 while they are out of step
+
+    def _receive(self) -> Any:
+        return server.receive(self._process.stdout)
 
     def ask(self, *request: object) -> Any:
         """Raises what the library raises. If the process is gone, raises Internal: that is no result of the expression,
@@ -64,7 +68,7 @@ class Server:
                     self._launch()
                 server.send(self._process.stdin, request)
                 self._owner = 0  # an interrupt would leave this answer in the pipe for the next request
-                error, answer = server.receive(self._process.stdout)
+                error, answer = self._receive()
                 self._owner = os.getpid()
             except (OSError, EOFError, ImportError):
                 self._owner = 0

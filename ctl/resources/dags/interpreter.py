@@ -194,6 +194,13 @@ def find_python(version: str) -> str | None:
     return None
 
 
+def fetch_python(version: str) -> str:
+    """Has uv install an interpreter of that version among its own, and returns its path. Raises FailedPrecondition."""
+    install = [package_tools.uv(), "--quiet", "--system-certs", "python", "install", "--no-bin", version]
+    _run(install, f"fetch Python {version}", "install it yourself, or use `cloudlessctl apply --dry-run=server`")
+    return find_python(version) or sys.executable
+
+
 def python_with(app: App, requirements: Sequence[str], base: str = sys.executable) -> str:
     """Returns the Python of a cached environment of `base` with the requirements, installing it if needed. Raises
     FailedPrecondition."""

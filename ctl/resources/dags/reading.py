@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import msgspec
 
+from cloudless.airflow_runtime import PYTHON_MAX
 from cloudless.core.rules.image import BUILT_REGISTRY, is_image_reference
 from cloudless.ctl.app import App
 from cloudless.ctl.output import table
@@ -150,6 +151,12 @@ def _local_python(app: App, image: DagImage, version: str, *, offline: bool) -> 
             return None
         app.note(table.safe(f"warning: this command starts no job, so the DAG files are read without {paths}"))
     base = sys.executable if app.environment.get(interpreter.PYTHON_VARIABLE) else interpreter.find_python(version)
+    if base is None and sys.version_info[:2] > PYTHON_MAX:  # Airflow cannot run on this program's own
+        if not offline:
+            app.note(f"note: this machine has no Python {version}, so a job imports the DAG files")
+            return None
+        app.note(f"fetching Python {version}, because Airflow does not run on that of cloudlessctl")
+        base = interpreter.fetch_python(version)
     if base is None:
         instead = "a job imports the DAG files" if image.python and not offline else "its own imports the DAG files"
         app.note(f"note: this machine has no Python {version}, so {instead}; `uv python install {version}` adds it")
