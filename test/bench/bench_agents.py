@@ -37,12 +37,12 @@ import uvloop
 from cloudless import contexts
 from cloudless.agent.session.client import CONNECT_TIMEOUT_S, RETRY_DELAY_S_MAX, RETRY_DELAY_S_MIN
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, types_pb2
-from cloudless.dev.bench import cpu_s, start_coordinator
 from cloudless.identity.channel import channel_options, open_channel
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.csr import make_csr
 from cloudless.identity.keys import key_pem, new_private_key
 from cloudless.identity.spiffe import NODE, SpiffeId
+from cloudless.testing.bench import cpu_s, start_coordinator
 from cloudless.testing.load.agents import LoadAgent, Network
 from cloudless.testing.load.grpc_calls import UnaryLoad, latencies_of
 

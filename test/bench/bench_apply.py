@@ -12,10 +12,10 @@ from pathlib import Path
 from cloudless import contexts
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, types_pb2
 from cloudless.dev import containerd
-from cloudless.dev.bench import Report, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
 from cloudless.identity.channel import open_sync_channel
+from cloudless.testing.bench import Report, sample
 from cloudless.testing.fabric import running_fabric
 
 BOX = "cloudless.local/box:bench"

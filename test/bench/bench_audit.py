@@ -27,7 +27,7 @@ import uvloop
 
 from cloudless import contexts
 from cloudless.api.v1 import control_pb2
-from cloudless.dev.bench import cpu_s
+from cloudless.testing.bench import cpu_s
 from cloudless.testing.load.grpc_calls import UnaryLoad, latencies_of
 
 COST_MAX = 0.15

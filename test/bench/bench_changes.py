@@ -18,8 +18,8 @@ from pathlib import Path
 
 from cloudless.api.v1 import app_pb2, control_pb2
 from cloudless.client import Client
-from cloudless.dev.bench import Report, Sample, sample
 from cloudless.dev.fabric import LocalFabric
+from cloudless.testing.bench import Report, Sample, sample
 from cloudless.testing.fabric import running_fabric
 
 FEW, MANY = 10, 1000

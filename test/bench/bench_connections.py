@@ -23,9 +23,9 @@ from cloudless.agent.network import load_balancer
 from cloudless.agent.network.bridge import ReplicaNetworks
 from cloudless.agent.network.kernel import nft
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
-from cloudless.dev.bench import Report, sample
-from cloudless.dev.peers import available
 from cloudless.testing.addresses import spare_subnet
+from cloudless.testing.bench import Report, sample
+from cloudless.testing.bench_peers import available
 
 SERVICES: Final = 1_000
 ROUNDS: Final = 10

@@ -20,7 +20,7 @@ from pathlib import Path
 from console_load import NODES, REPLICAS, WORKLOADS
 from playwright.sync_api import CDPSession, Page
 
-from cloudless.dev.bench import Report, sample
+from cloudless.testing.bench import Report, sample
 from cloudless.testing.browser.console_browser import Logins, Visits, chromium
 
 LISTS = {"workloads": WORKLOADS, "nodes": NODES, "replicas": REPLICAS}

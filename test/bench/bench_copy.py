@@ -17,8 +17,8 @@ import threading
 import time
 from pathlib import Path
 
-from cloudless.dev.bench import Report, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
+from cloudless.testing.bench import Report, sample
 from cloudless.testing.fabric import running_fabric
 
 MANIFEST = (

@@ -18,8 +18,8 @@ import time
 from collections import defaultdict
 from pathlib import Path
 
-from cloudless.dev.bench import Report, sample, timed_ms
 from cloudless.dev.fabric import AgentPlan, LocalFabric
+from cloudless.testing.bench import Report, sample, timed_ms
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.last_release import LAST
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import tempfile
 from pathlib import Path
 
-from cloudless.dev.bench import Report, sample
 from cloudless.testing.airflow.fabric import dag_fabric
 from cloudless.testing.airflow.server import running_airflow, timed_run
+from cloudless.testing.bench import Report, sample
 
 ROUNDS = 5
 BAR = 1.0

@@ -26,8 +26,8 @@ from pathlib import Path
 
 import numpy as np
 
-from cloudless.dev.bench import RESULTS, Report, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
+from cloudless.testing.bench import RESULTS, Report, sample
 from cloudless.testing.fabric import running_fabric
 
 ROUNDS = int(os.environ.get("ROUNDS", "3"))

@@ -14,8 +14,8 @@ from pathlib import Path
 
 from cloudless import contexts
 from cloudless.client import AsyncClient, AsyncWorker, Task, TaskError
-from cloudless.dev.bench import Report, cpu_s, sample
 from cloudless.dev.fabric import LocalFabric
+from cloudless.testing.bench import Report, cpu_s, sample
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.workflow.manifests import manifest_text
 

@@ -14,8 +14,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-from cloudless.dev.bench import Report, sample
 from cloudless.release import checkout, metadata
+from cloudless.testing.bench import Report, sample
 from cloudless.testing.last_release import LAST
 
 HERE = metadata.this_architecture()

@@ -52,12 +52,12 @@ from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.rules import defaults
 from cloudless.core.spec import Container, Metadata, WorkloadSpec
-from cloudless.dev.bench import bind, cpu_s, start_coordinator
 from cloudless.dev.fabric import LocalFabric
 from cloudless.identity import credentials as stored
 from cloudless.identity.channel import SERVER_OPTIONS, ServerCertificate, server_credentials
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.spiffe import COORDINATOR, USER
+from cloudless.testing.bench import bind, cpu_s, start_coordinator
 from cloudless.testing.fixtures.etcd import running_etcd
 from cloudless.testing.identity import Fabric
 from cloudless.testing.load.etcd import etcd_commits, etcd_leader

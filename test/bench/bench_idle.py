@@ -15,9 +15,9 @@ from pathlib import Path
 from unittest import mock
 
 from cloudless.dev import containerd
-from cloudless.dev.bench import Report, cpu_s, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
+from cloudless.testing.bench import Report, cpu_s, sample
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.last_release import LAST
 

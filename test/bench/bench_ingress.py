@@ -26,11 +26,11 @@ import psutil
 
 from cloudless.agent.ingress import processes
 from cloudless.agent.runtime.process import memory
-from cloudless.dev.bench import Report, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
-from cloudless.dev.peers import require
 from cloudless.resources.ingress.model import INGRESS_LABEL
 from cloudless.testing.addresses import free_port
+from cloudless.testing.bench import Report, sample
+from cloudless.testing.bench_peers import require
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
 from cloudless.testing.last_release import LAST

@@ -17,8 +17,8 @@ from pathlib import Path
 import psutil
 
 from cloudless.dev import containerd
-from cloudless.dev.bench import Report, sample
 from cloudless.dev.fabric import AgentPlan
+from cloudless.testing.bench import Report, sample
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.last_release import LAST
 

@@ -20,8 +20,8 @@ from pathlib import Path
 from cloudless.agent.snapshots import launcher
 from cloudless.backups.repository.progress import Progress
 from cloudless.core.storage.volume_tasks import CaptureTask, SnapshotRef, VolumeTask
-from cloudless.dev.bench import Report, Sample, sample
 from cloudless.s3.endpoint import S3Location
+from cloudless.testing.bench import Report, Sample, sample
 from cloudless.testing.fakes import s3
 from cloudless.testing.storage.snapshot_volumes import KEY, new_volume, volume_store
 

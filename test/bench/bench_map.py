@@ -17,8 +17,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from cloudless.dev.bench import Report, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
+from cloudless.testing.bench import Report, sample
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.last_release import LAST
 

@@ -24,9 +24,9 @@ from pathlib import Path
 import psutil
 from bench_map import CORES, ROUNDS, mapped, pool, ratio
 
-from cloudless.dev.bench import RESULTS, Report, sample
 from cloudless.dev.fabric import AgentPlan
-from cloudless.dev.peers import conda_program
+from cloudless.testing.bench import RESULTS, Report, sample
+from cloudless.testing.bench_peers import conda_program
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
 

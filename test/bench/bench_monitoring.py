@@ -30,10 +30,10 @@ from bench_idle import BOX, ROOT, built, compile_tree, status_mib
 from cloudless import contexts
 from cloudless.coordinator.usage import history, model, tiers
 from cloudless.dev import containerd
-from cloudless.dev.bench import Report, cpu_s, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
 from cloudless.testing import ctl, usage_history
+from cloudless.testing.bench import Report, cpu_s, sample
 from cloudless.testing.fabric import running_fabric
 
 BASE = "b4224fcf"

@@ -26,12 +26,12 @@ from typing import Any
 from cloudless import contexts
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, spec_pb2, types_pb2
 from cloudless.dev import containerd
-from cloudless.dev.bench import Report, Sample, cpu_s, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
 from cloudless.dev.processes import ProcessId, with_arguments
 from cloudless.errors import FailedPrecondition
 from cloudless.identity.channel import open_sync_channel
+from cloudless.testing.bench import Report, Sample, cpu_s, sample
 from cloudless.testing.fabric import running_fabric
 
 BOX = "cloudless.local/box:bench"

@@ -26,9 +26,9 @@ import psutil
 
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.config import SessionConfig
-from cloudless.dev.bench import Report, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
-from cloudless.dev.peers import conda_program
+from cloudless.testing.bench import Report, sample
+from cloudless.testing.bench_peers import conda_program
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.freezing import frozen
 

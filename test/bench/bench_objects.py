@@ -6,7 +6,7 @@ import os
 import tempfile
 from pathlib import Path
 
-from cloudless.dev.bench import Report, sample
+from cloudless.testing.bench import Report, sample
 from cloudless.testing.load import object_growth
 
 OBJECTS = int(os.environ.get("BENCH_OBJECTS", "1000000"))  # a multiple of 100,000

@@ -24,8 +24,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from cloudless.dev.bench import Report, cpu_s, sample
-from cloudless.dev.peers import available
+from cloudless.testing.bench import Report, cpu_s, sample
+from cloudless.testing.bench_peers import available
 from cloudless.testing.fixtures.underlay import Underlay
 from cloudless.testing.identity import Fabric
 

@@ -26,8 +26,8 @@ from cloudless.agent.overlay import fastpath
 from cloudless.agent.overlay.mesh import Mesh
 from cloudless.aio.datagrams import UdpSocket
 from cloudless.core.overlay.routing import Peer
-from cloudless.dev.bench import Report, cpu_s, sample
 from cloudless.identity.csr import read_certificate
+from cloudless.testing.bench import Report, cpu_s, sample
 from cloudless.testing.identity import Fabric
 from cloudless.testing.network.fastpath import device_pair
 from cloudless.testing.network.mesh import packet

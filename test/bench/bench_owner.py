@@ -18,9 +18,9 @@ from typing import Any
 from bench_sleep import processes
 
 from cloudless.dev import containerd
-from cloudless.dev.bench import Report, cpu_s, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
+from cloudless.testing.bench import Report, cpu_s, sample
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.rootless import rootless_node
 

@@ -39,7 +39,7 @@ from cloudless.core.spec import (
     SecurityContext,
     WorkloadSpec,
 )
-from cloudless.dev.bench import Report, sample
+from cloudless.testing.bench import Report, sample
 
 POLICIES = 1_000
 RUNS = 300

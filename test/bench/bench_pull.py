@@ -18,7 +18,7 @@ from cloudless.agent.runtime.containerd.runtime import ContainerdRuntime
 from cloudless.aio.clock import SystemClock
 from cloudless.config import RegistriesConfig
 from cloudless.dev import containerd
-from cloudless.dev.bench import Report, sample
+from cloudless.testing.bench import Report, sample
 from cloudless.testing.fixtures.containerd import ContainerdMachine
 from cloudless.testing.fixtures.registry import (
     DebianRegistry,

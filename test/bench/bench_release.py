@@ -24,8 +24,8 @@ from pathlib import Path
 
 from release_rows import LONG_ROWS, ROWS, Figures, Row, Side
 
-from cloudless.dev import peers
-from cloudless.dev.bench import RESULTS
+from cloudless.testing import bench_peers as peers
+from cloudless.testing.bench import RESULTS
 from cloudless.testing.last_release import LAST, Release
 
 HERE = Path(__file__).resolve().parent

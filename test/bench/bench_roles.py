@@ -35,11 +35,11 @@ from cloudless.agent.ingress import processes as proxies
 from cloudless.agent.runtime.process import memory
 from cloudless.coordinator.storage.buckets.grants import GATEWAY_LABEL
 from cloudless.dev import containerd
-from cloudless.dev.bench import Report, cpu_s, sample
 from cloudless.dev.fabric import AgentPlan
 from cloudless.dev.image import build_web_image
 from cloudless.resources.ingress.model import INGRESS_LABEL
 from cloudless.testing.addresses import free_port
+from cloudless.testing.bench import Report, cpu_s, sample
 from cloudless.testing.fabric import WEB, running_fabric
 from cloudless.testing.last_release import LAST
 from cloudless.testing.storage.storage_fabric import StorageFabric

@@ -17,7 +17,7 @@ import psutil
 from run_load_cloudless import add, chain
 
 from cloudless.client import AsyncClient, AsyncWorker
-from cloudless.dev.bench import Report, Sample, sample, start_coordinator
+from cloudless.testing.bench import Report, Sample, sample, start_coordinator
 
 RUNS = int(os.environ.get("BENCH_RUNS", "100000"))
 ROUNDS = int(os.environ.get("ROUNDS", "5"))

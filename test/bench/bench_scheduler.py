@@ -45,7 +45,7 @@ from cloudless.core.spec import (
     Toleration,
     WorkloadSpec,
 )
-from cloudless.dev.bench import Report, Sample, sample
+from cloudless.testing.bench import Report, Sample, sample
 from cloudless.testing.fakes.fabric_model import MIB, START_MS, device, service
 from cloudless.testing.scheduler.plain_scheduler import PlainBoard
 

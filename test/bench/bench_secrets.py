@@ -22,9 +22,9 @@ import uvloop
 from cloudless import contexts
 from cloudless.api.v1 import secret_pb2 as pb
 from cloudless.api.v1.secret_pb2_grpc import SecretServiceStub
-from cloudless.dev.bench import RESULTS, Report, cpu_s, sample, start_coordinator
 from cloudless.identity.channel import open_channel
 from cloudless.identity.credentials import Credentials
+from cloudless.testing.bench import RESULTS, Report, cpu_s, sample, start_coordinator
 from cloudless.testing.load.grpc_calls import UnaryLoad, latencies_of
 
 API = "/cloudless.api.v1."

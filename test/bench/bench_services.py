@@ -21,7 +21,7 @@ from cloudless.agent.network.dns.upstream import Upstream
 from cloudless.agent.network.kernel import nft
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.core.spec import Protocol
-from cloudless.dev.bench import Report, sample, timed_ms
+from cloudless.testing.bench import Report, sample, timed_ms
 from cloudless.testing.network.dns import ask
 
 SERVICES = 1_000

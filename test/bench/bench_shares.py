@@ -36,11 +36,11 @@ from cloudless.api.v1 import auth_pb2, convert
 from cloudless.client import AsyncClient, Client
 from cloudless.coordinator.storage.buckets.grants import GATEWAY_LABEL
 from cloudless.core.model import Role, RoleBinding
-from cloudless.dev.bench import Report, Sample, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
 from cloudless.resources.ingress.model import INGRESS_LABEL
 from cloudless.testing.addresses import free_port
+from cloudless.testing.bench import Report, Sample, sample
 from cloudless.testing.console_client import console_client, pasted
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.network.pebble import Pebble, running_pebble

@@ -17,11 +17,11 @@ from bench_idle import SETTLE_S, status_mib
 from cloudless.api.v1.control_pb2 import GetWorkloadRequest
 from cloudless.api.v1.control_pb2_grpc import WorkloadServiceStub
 from cloudless.dev import containerd
-from cloudless.dev.bench import Report, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
 from cloudless.dev.processes import with_arguments
 from cloudless.identity.channel import open_sync_channel
+from cloudless.testing.bench import Report, sample
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
 

@@ -31,9 +31,9 @@ from typing import Any
 from cloudless.agent.snapshots.integrity import blocks
 from cloudless.agent.volumes.disk.images import MOUNT
 from cloudless.dev import containerd
-from cloudless.dev.bench import Report, cpu_s, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
+from cloudless.testing.bench import Report, cpu_s, sample
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.images.postgres_image import DATA, build_postgres_image, program
 

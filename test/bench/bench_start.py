@@ -20,7 +20,7 @@ from cloudless.agent.runtime_api import Sandbox
 from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container, ResourceAmounts, Resources, WorkloadSpec
 from cloudless.dev import containerd
-from cloudless.dev.bench import Report, sample
+from cloudless.testing.bench import Report, sample
 from cloudless.testing.fixtures.containerd import BOX, ContainerdMachine
 
 ONES = 20

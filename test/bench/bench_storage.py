@@ -27,9 +27,9 @@ from botocore.awsrequest import AWSRequest
 from botocore.config import Config
 from botocore.credentials import Credentials
 
-from cloudless.dev.bench import Report, sample
-from cloudless.dev.peers import conda_program
 from cloudless.testing.addresses import free_port
+from cloudless.testing.bench import Report, sample
+from cloudless.testing.bench_peers import conda_program
 from cloudless.testing.storage.storage_fabric import REGION, storage_fabric
 
 BUCKET = "bench"

@@ -6,7 +6,7 @@ import os
 import tempfile
 from pathlib import Path
 
-from cloudless.dev.bench import Report, sample
+from cloudless.testing.bench import Report, sample
 from cloudless.testing.load import audit_growth
 
 RECORDS = int(os.environ.get("BENCH_RECORDS", "1000000"))

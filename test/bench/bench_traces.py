@@ -28,8 +28,8 @@ from cloudless import contexts
 from cloudless.api.v1 import control_pb2
 from cloudless.config import TracingConfig
 from cloudless.coordinator import main as coordinator
-from cloudless.dev.bench import RESULTS, Report, cpu_s, sample
 from cloudless.observe import tracing
+from cloudless.testing.bench import RESULTS, Report, cpu_s, sample
 from cloudless.testing.fixtures.collector import running_collector
 from cloudless.testing.load.grpc_calls import UnaryLoad, latencies_of
 

@@ -11,7 +11,7 @@ import tempfile
 from itertools import combinations
 from pathlib import Path
 
-from cloudless.dev.bench import Report, sample
+from cloudless.testing.bench import Report, sample
 from cloudless.testing.fixtures.routers import CONE, RESTRICTED, SYMMETRIC
 from cloudless.testing.fixtures.traversal import fabric_behind_nats, needs_relay, way
 

@@ -17,9 +17,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from cloudless.dev import containerd
-from cloudless.dev.bench import Report, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
+from cloudless.testing.bench import Report, sample
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.fixtures.docker import Docker, running_docker
 from cloudless.testing.fixtures.docker import program as docker_program

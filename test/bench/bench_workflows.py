@@ -20,9 +20,9 @@ from pathlib import Path
 import workflow_peers
 
 from cloudless.client import Client
-from cloudless.dev.bench import Report, cpu_s, sample
 from cloudless.dev.fabric import LocalFabric
 from cloudless.dev.image import build_image
+from cloudless.testing.bench import Report, cpu_s, sample
 from cloudless.testing.fabric import BOX, CONTAINER_NODES, running_fabric
 
 ROUNDS = int(os.environ.get("ROUNDS", "3"))

@@ -18,8 +18,8 @@ from pathlib import Path
 from cloudless.agent.ingress import processes
 from cloudless.agent.ingress.configuration import config
 from cloudless.api.v1.ingress_table_pb2 import IngressRoute, IngressTable
-from cloudless.dev.bench import cpu_s
 from cloudless.testing.addresses import free_port
+from cloudless.testing.bench import cpu_s
 
 # The proxy under test has one core, and the load generator and the replica share another.
 _CORES = sorted(os.sched_getaffinity(0))

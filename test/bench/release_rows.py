@@ -25,9 +25,9 @@ import bench_workflows
 import uvloop
 
 from cloudless import contexts
-from cloudless.dev.bench import cpu_s, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
+from cloudless.testing.bench import cpu_s, sample
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.storage.storage_fabric import storage_fabric
 

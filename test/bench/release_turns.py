@@ -27,9 +27,13 @@ import structlog
 import uvloop
 
 from cloudless import contexts
-from cloudless.dev.bench import cpu_s
 
 Turns = Iterator[dict[tuple[str, str], float]]
+
+
+def cpu_s(pid: int) -> float:
+    """Reads the clock that clock_getcpuclockid(3) names. Each version keeps its tools of benchmarks elsewhere."""
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 def placement(directory: Path, _side: int, nodes: int) -> Turns:

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import httpx
 
-from cloudless.dev.bench import RESULTS
-from cloudless.dev.peers import conda_program
 from cloudless.testing.addresses import free_port
 from cloudless.testing.airflow import server
+from cloudless.testing.bench import RESULTS
+from cloudless.testing.bench_peers import conda_program
 
 TEMPORAL_SDK = "temporalio==1.38.0"
 _START_S = 180

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from cloudless.dev import peers
+from cloudless.testing import bench_peers as peers
 from cloudless.testing.missing import missing
 
 APT_GET = """case "$1 $2 $4" in

@@ -1,7 +1,7 @@
 """Installs the programs that benchmarks compare with or drive, under `build/`.
 
 Debian's packages are only unpacked, because installing some of them starts a service.
-`python -m cloudless.dev.peers NAME` unpacks those of a benchmark, or exits with a message if it cannot run here.
+`python -m cloudless.testing.bench_peers NAME` unpacks those of a benchmark, or exits with a message if it cannot run here.
 """
 
 import os
@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from cloudless.dev.bench import RESULTS
+from cloudless.testing.bench import RESULTS
 
 UNPACKED: Final = RESULTS.parent / "peers"
 _ETCD: Final = {"etcd": "etcd-server", "etcdctl": "etcd-client"}
@@ -64,7 +64,7 @@ def _install(programs: Mapping[str, str]) -> None:
         try:
             _unpack(program, package)
         except subprocess.CalledProcessError as error:
-            print(f"cannot unpack {package}: {error.stderr.strip()}; try apt-get update", file=sys.stderr)  # noqa: T201
+            print(f"cannot unpack {package}: {error.stderr.strip()}; try apt-get update", file=sys.stderr)
 
 
 def lacking(programs: Mapping[str, str]) -> str:
@@ -78,7 +78,7 @@ def available(peer: str, programs: Mapping[str, str]) -> bool:
     """Returns whether an optional peer can be measured, after trying to unpack it. Prints what is missing if not."""
     _install(programs)
     if missing := lacking(programs):
-        print(f"{peer} is left out: it needs {missing}", file=sys.stderr)  # noqa: T201
+        print(f"{peer} is left out: it needs {missing}", file=sys.stderr)
     return not missing
 
 
