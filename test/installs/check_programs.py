@@ -100,6 +100,8 @@ def test_the_release_on_this_computer_checks_expressions_without_a_fabric(instal
 def test_the_builder_and_its_tests_take_cel_from_a_python_that_uv_finds(installed, user):
     path = f"PATH={Path(user.python('3.14')).parent}:{user.environment['PATH']}"
     assert user.run("env", path, installed / "python", "-", stdin=BUILDER) == "skipped\n"
+    offline = ("unshare", "--net", "--map-root-user", "env", path)
+    assert user.run(*offline, installed / "python", "-", stdin=BUILDER) == "skipped\n"
 
 
 def test_the_printed_command_adds_an_extra_on_3_15(installed, user):

@@ -1,7 +1,7 @@
 """Installs the programs that benchmarks compare with or drive, under `build/`.
 
 Debian's packages are only unpacked, because installing some of them starts a service.
-`python -m cloudless.testing.bench_peers NAME` unpacks those of a benchmark, or exits with a message if it cannot run here.
+Run with the name of a benchmark, it unpacks its peers, or exits with a message if it cannot run here.
 """
 
 import os
