@@ -6,7 +6,7 @@ import json
 import re
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
@@ -14,10 +14,13 @@ import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
 from cloudless.backups.control_plane.recovery_key import RecoveryKey
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.upgrade.upload import upload
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.testing.browser.console_browser import Logins, Visits, fake_watch, overflows, violations_in_both_themes
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.network.web_server import Reply, web_server
+from cloudless.testing.releases import new_key, tiny_release
 
 Visit = Callable[..., Page]
 MARKUP = "<img src=x onerror=alert(1)>"
@@ -68,9 +71,13 @@ def home(own: tuple[LocalFabric, Logins], visits: Visits) -> Page:
 
 
 @pytest.mark.soak
-def test_a_device_is_added_in_three_steps(new: LocalFabric, home: Page) -> None:
+def test_a_device_is_added_in_three_steps(new: LocalFabric, home: Page, tmp_path: Path) -> None:
+    tiny_release(tmp_path / "release", new_key(tmp_path))
+    with closing(App(environment={"CLOUDLESS_CONFIG": str(new.context_file)})) as app:
+        upload(app, tmp_path / "release", current=True)
     dialog = home.get_by_role("dialog")
     button(step(home, "Add a device"), "Get join command").click()
+    dialog.get_by_label("Valid for").select_option(label="1 day")  # so that the command has the token itself
     button(dialog, "Create join command").click()
     token = re.search(r"eyJ[\w.-]+", dialog.get_by_role("figure", name="join command").inner_text())
     assert token is not None

@@ -178,7 +178,7 @@ def test_the_join_command_refuses_an_altered_download_and_works_behind_nat(fleet
         "-name",
         f"*-{metadata.this_architecture()}.tar.gz",
     )
-    stored = max(fleet["vps"].run(*find).stdout.split())  # `join` has added a release with the other architecture
+    (stored,) = fleet["vps"].run(*find).stdout.split()
     fleet["vps"].run("sh", "-c", 'cp "$0" /tmp/intact && printf altered | dd of="$0" seek=9 conv=notrunc', stored)
     refused = join(fleet, line)
     assert (refused.returncode, "was altered; nothing was installed" in refused.stderr) == (1, True)
@@ -189,7 +189,7 @@ def test_the_join_command_refuses_an_altered_download_and_works_behind_nat(fleet
     joined = join(fleet, line)
     assert "this device is enrolled" in joined.stdout, joined.stderr
     answers_from_all(fleet, set(hosts.HOSTS))
-    assert "used or expired" in join(fleet, line).stderr
+    assert "is used up" in join(fleet, line).stderr
 
 
 def test_a_second_coordinator_becomes_a_voter(fleet: Fleet) -> None:

@@ -30,6 +30,7 @@ _UNSHOWN: Final = (
     "Its recovery key",
     "The coordinator is running.",
     "The agent is running,",
+    "Persistent volumes and host access",
     "# start a coordinator",
 )
 
