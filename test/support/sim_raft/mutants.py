@@ -70,7 +70,7 @@ def _mutated(function: FunctionType, mutant: Mutant) -> Any:
         if source.count(old) != 1:
             raise LookupError(f"mutant {mutant.name!r}: {old!r} is {source.count(old)} times in {mutant.function}")
         source = source.replace(old, new)
-    flags = __future__.annotations.compiler_flag
+    flags = function.__code__.co_flags & __future__.annotations.compiler_flag
     code = compile(source, f"<mutant {mutant.name}>", "exec", flags=flags, dont_inherit=True)
     made: dict[str, Any] = {}
     exec(code, function.__globals__, made)  # noqa: S102 - the mutated source is the project's own

@@ -108,7 +108,7 @@ def test_every_metric_exists():
     declared = "\n".join(
         path.read_text() for folder in _SOURCES for path in (ROOT / folder).rglob("*.py") if "_pb2" not in path.name
     )
-    claims = found(r"cloudless_[a-z_]+(?<!_t)(?=\W|$)")  # SELinux types end in _t
+    claims = found(r"cloudless_(?!client-)[a-z_]+(?<!_t)(?=\W|$)")  # not a wheel, nor a type of SELinux
     assert len(claims) > 10
     declared = declared.replace('Info("cloudless_build"', '"cloudless_build_info"')  # the library adds the suffix
     wrong = [f"{document}: {name}" for document, name in claims if f'"{name}"' not in declared]
