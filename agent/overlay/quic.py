@@ -287,7 +287,7 @@ def unanswered(connection: QuicConnection) -> int:
 
 def rtt_s(connection: QuicConnection) -> float:
     """Returns the smoothed round-trip time; 0 if none was measured."""
-    return connection._loss._rtt_smoothed
+    return connection._loss._rtt_smoothed if connection._loss._rtt_initialized else 0
 
 
 def why_closed(connection: QuicConnection) -> str:

@@ -134,6 +134,8 @@ class S3Directory:
             )
         self._resources.callback(self._client.close)
         self._client.meta.events.register("before-send.s3", self._send)
+        pools = self._client._endpoint.http_session._pool_classes_by_scheme
+        pools.update({scheme: _leaving_errors_unread(pool) for scheme, pool in pools.items()})
 
     def close(self) -> None:
         self._resources.close()
@@ -307,6 +309,20 @@ class S3Directory:
             raise Unavailable(
                 f"{failed}: {type(error).__name__}", reason="EndpointUnreachable", remedy=_UNREACHABLE
             ) from None
+
+
+@functools.cache
+def _leaving_errors_unread(pool: Any) -> type:
+    """Extends a class of connection pools. botocore would stream an error's body of any size into memory."""
+
+    class Pool(pool):
+        def urlopen(self, *arguments: object, **options: object) -> object:
+            response = super().urlopen(*arguments, **options)
+            if response.status >= 300:
+                response.stream = tuple  # `_send` reads it, within a limit
+            return response
+
+    return Pool
 
 
 def _refusal(failed: str, response: dict[str, Any]) -> CloudlessError:

@@ -2,11 +2,12 @@
 
 import contextlib
 import socket
+import tracemalloc
 
 import pytest
 
 from cloudless.errors import CloudlessError
-from cloudless.s3.endpoint import S3Directory, S3Location
+from cloudless.s3.endpoint import ANSWER_BYTES_MAX, S3Directory, S3Location
 from cloudless.testing.network.web_server import Reply, web_server
 
 
@@ -39,3 +40,17 @@ def test_a_wrong_region():
     with web_server() as web:
         web.routes["/backups/x"] = Reply(400, b"<Error><Code>AuthorizationHeaderMalformed</Code></Error>")
         assert "the region of this bucket" in remedy(web.url)
+
+
+def test_the_body_of_an_error_is_read_only_up_to_the_limit():
+    body = b"<Error><Code>AuthorizationHeaderMalformed</Code></Error>".ljust(8 * ANSWER_BYTES_MAX)
+    with web_server() as web:
+        web.routes["/backups/x"] = Reply(400, b"")
+        remedy(web.url)  # loads botocore
+        web.routes["/backups/x"] = Reply(400, body)
+        tracemalloc.start()
+        try:
+            assert "URL of the S3 API" in remedy(web.url)
+            assert tracemalloc.get_traced_memory()[1] < len(body)
+        finally:
+            tracemalloc.stop()
