@@ -80,7 +80,8 @@ def unpack(tmp_path):
 def test_the_release_is_complete_and_is_reused(built):
     release = metadata.load(built)
     assert sorted(name.removeprefix(f"cloudless-{release.version}") for name in release.files) == [
-        *("-linux-amd64.tar.gz", "-linux-arm64.tar.gz", "-py3-none-any.whl", ".cdx.json", ".tar.gz", "install")
+        *("-linux-amd64.tar.gz", "-linux-arm64.tar.gz", "-py3-none-any.whl", ".cdx.json", ".tar.gz"),
+        *(f"cloudless_client-{release.version}-py3-none-any.whl", "install"),
     ]
     output("sha256sum", "-c", "SHA256SUMS", cwd=built)
     assert building.ensure_release(["arm64"]) == built

@@ -64,7 +64,7 @@ class Output:
     def _complete(
         self, architectures: Sequence[str], cache: Path, scratch: Path, progress: Callable[[str], None], *, sdist: bool
     ) -> None:
-        """Builds the release files that are missing: bundles, installer, wheel, SBOM and sdist."""
+        """Builds the release files that are missing: bundles, installer, wheels, SBOM and sdist."""
         tools = Tools(cache=cache, scratch=scratch, progress=progress)
         bundler = Bundler(cache=cache, own=self.directory / "segments", scratch=scratch, tools=tools, light=self._light)
         sbom = scratch / f"cloudless-{__version__}.cdx.json"
@@ -95,6 +95,8 @@ class Output:
                 raise FailedPrecondition("only a checkout has a source distribution", reason="BuildFailed")
             tools.sdist(root, scratch)
             self._add(scratch / f"cloudless-{__version__}.tar.gz")
+            tools.client_wheel(root, scratch)
+            self._add(scratch / f"cloudless_client-{__version__}-py3-none-any.whl")
 
     def _add(self, file: Path, listed: Sequence[metadata.Part] = ()) -> None:
         """Moves a built file into the output directory, and records its digest and parts."""

@@ -108,6 +108,10 @@ class Tools:
         self._progress("Building the source distribution")
         self._run("-c", _BUILD, "build_sdist", str(directory), cwd=root)
 
+    def client_wheel(self, root: Path, directory: Path) -> None:
+        self._progress("Building the client's wheel")
+        self._run("-c", _BUILD, "build_wheel", str(directory), cwd=root / "sdk/python")
+
     def sbom(self, version: str, architectures: Iterable[str]) -> bytes:
         """Returns the SBOM of the architectures' pinned packages, which a subprocess generates."""
         pins = msgspec.json.encode({arch: packages.pins(arch) for arch in architectures})
