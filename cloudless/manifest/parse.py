@@ -21,7 +21,7 @@ from cloudless.resources.document import Document
 from cloudless.yamlfile.loader import Mapping, Node, Scalar, load
 from cloudless.yamlfile.problem import FileProblem
 
-_XML: Final = re.compile(r"\s*<[?!A-Za-z]")
+_XML: Final = re.compile(r"[\s\0\ufeff]*<\0?[?!A-Za-z]")  # XML may be UTF-16 without a byte order mark
 _PROBLEMS_MAX: Final = 1000  # per file: aliases can repeat a mistake so often that explaining each takes minutes
 
 
@@ -91,8 +91,9 @@ def parse(
 
 def _is_bpmn(source: Source) -> bool:
     """Returns whether a source is XML, or by its name a BPMN file, a DMN file or a form."""
-    start = saved_text.decode(source.data[:64], "replace") if isinstance(source.data, bytes) else source.data[:64]
-    return source.name.endswith((".bpmn", ".dmn", ".form")) or _XML.match(start.lstrip("\ufeff")) is not None
+    start = source.data[:64]
+    text = saved_text.decode(start, "replace") if isinstance(start, bytes) else start
+    return source.name.endswith((".bpmn", ".dmn", ".form")) or _XML.match(text) is not None
 
 
 def _load(source: Source) -> tuple[list[Node], list[FileProblem]]:

@@ -238,7 +238,7 @@ def test_the_codec_is_shared_safely_between_threads():
 def test_everything_works_without_the_c_extension(monkeypatch):
     monkeypatch.setattr(convert, "codec_of", lambda cls, message_type: None)
     put = commands.PutWorkload(spec.Metadata("a", labels={"a": "b"}), spec.WorkloadSpec(replicas=3))
-    entry = log_entry.Entry(1, "r", 5, "user/a", put)
+    entry = log_entry.Entry(19, "r", 5, "user/a", put)
     assert log_entry.decode(log_entry.encode(entry)) == entry
     assert convert.from_proto(convert.to_proto(put, log_pb2.PutWorkload), commands.PutWorkload) == put
     data = snapshot.encode(snapshot.decode(b"\x08\x01")[0], index=1, term=1)

@@ -41,6 +41,7 @@ DIRECT = {
         "cluster/ca_rotation.py": 1,
         "cluster/member_certificates.py": 2,
         "cluster/move.py": 1,
+        "cluster/old_schema.py": 2,
         "cluster/readiness.py": 1,
         "cluster/rejected_peers.py": 1,
         "network/certificates/serving.py": 1,

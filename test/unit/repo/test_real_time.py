@@ -106,7 +106,11 @@ def findings(source: str) -> Iterator[tuple[str, str]]:
 
 
 def test_no_test_asserts_on_real_time_or_has_its_own_polling_loop() -> None:
-    paths = set(TESTS.rglob("*.py")) - set(TESTS.glob("bench/*.py")) - {TESTS / "support/waiting.py"}
+    paths = (
+        set(TESTS.rglob("*.py"))
+        - set(TESTS.glob("bench/*.py"))
+        - {TESTS / "support/waiting.py", TESTS / "support/bench.py"}
+    )
     found = [(path.relative_to(TESTS), *finding) for path in sorted(paths) for finding in findings(path.read_text())]
     new = [f"{path}::{name} {violation}" for path, name, violation in found if f"{path.name}::{name}" not in ALLOWED]
     assert not new, "\n".join([*new, "", __doc__])

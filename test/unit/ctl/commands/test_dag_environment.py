@@ -47,7 +47,7 @@ def test_a_cache_that_cannot_be_written_is_named(tmp_path, monkeypatch):
 def test_two_commands_install_once(tmp_path, monkeypatch):
     both = threading.Barrier(2)  # one notes that it installs, and the other that it waits
     app = Mock(environment={"XDG_CACHE_HOME": str(tmp_path)}, note=lambda _: both.wait(60))
-    install = Mock(side_effect=lambda prefix, *_: prefix.mkdir(exist_ok=True))
+    install = Mock(side_effect=lambda prefix, *_, **__: prefix.mkdir(exist_ok=True))
     monkeypatch.setattr(interpreter, "_install", install)
     with ThreadPoolExecutor(2) as pool:
         assert len(set(pool.map(lambda _: python_with(app, ["apache-airflow"]), range(2)))) == 1
