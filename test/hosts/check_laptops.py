@@ -64,7 +64,7 @@ def photos(tmp_path_factory):
     subprocess.run(
         [sys.executable, "-m", "pip", "download", "-q", "--no-deps", "-d", directory, "scikit-learn"], check=True
     )
-    with zipfile.ZipFile(next(directory.glob("cloudless-*.whl"))) as wheel:
+    with zipfile.ZipFile(next(directory.glob("*.whl"))) as wheel:
         return {name: wheel.read(f"sklearn/datasets/images/{name}.jpg") for name in ("china", "flower")}
 
 
