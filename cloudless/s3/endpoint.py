@@ -315,7 +315,7 @@ class S3Directory:
 def _leaving_errors_unread(pool: Any) -> type:
     """Extends a class of connection pools. botocore would stream an error's body of any size into memory."""
 
-    class Pool(pool):
+    class Pool(pool):  # type: ignore[misc]
         def urlopen(self, *arguments: object, **options: object) -> object:
             response = super().urlopen(*arguments, **options)
             if response.status >= 300:

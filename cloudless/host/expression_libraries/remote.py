@@ -93,10 +93,10 @@ def _connect(pythons: tuple[Path, ...]) -> Server | str:
         with contextlib.suppress(ImportError, OSError):
             return Server([python], os.environ)
     try:
-        python, environment = list(_python_by_uv()), _environment_of_uv()
+        command, environment = list(_python_by_uv()), _environment_of_uv()
         with contextlib.suppress(ImportError):  # uv would ask the index even for what it has fetched before
-            return Server(python, environment | {"UV_OFFLINE": "1"})
-        return Server(python, environment)
+            return Server(command, environment | {"UV_OFFLINE": "1"})
+        return Server(command, environment)
     except (ImportError, OSError, FailedPrecondition) as error:
         return f"it could not be fetched: {error}"
 
