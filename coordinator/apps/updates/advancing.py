@@ -45,10 +45,13 @@ def advance(draft: Draft, *, pull_problems: Mapping[str, str] | None, leading_si
 
 
 def cancel(draft: Draft, *, actor: str) -> None:
-    """Cancels the running update, and reverts it if it is being verified. Raises FailedPrecondition (NoUpdate)."""
+    """Cancels the running update, and reverts it if it is being verified. Raises FailedPrecondition (NoUpdate,
+    CannotStart)."""
     if draft.stored.running is None:
         raise FailedPrecondition(f"app {draft.name} has no update in progress", reason="NoUpdate")
     if draft.update.phase is Phase.VERIFYING:
+        if draft.update.volumes:
+            reverting.require_return(draft)
         reverting.revert(draft, f"{actor} cancelled it")
     else:
         _give_up(draft, f"{actor} cancelled it")
@@ -233,7 +236,7 @@ def _verify(draft: Draft, leading_since_ms: int) -> None:
         placed = (replica for replica in draft.state.replicas_of(draft.namespace, failure.workload) if replica.node_id)
         newest = max(placed, key=lambda replica: (replica.generation, replica.status.restart_count), default=None)
         draft.change(replica=newest.id if newest else "")
-        reverting.revert(draft, f"workload {failure.workload}: {failure.message}")
+        reverting.revert_or_abandon(draft, f"workload {failure.workload}: {failure.message}")
     elif healthy:
         draft.stored = replace(
             draft.stored,

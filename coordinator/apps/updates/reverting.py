@@ -22,9 +22,12 @@ from cloudless.coordinator.volumes.core.transfers import undecided
 from cloudless.coordinator.volumes.snapshots.checks import BeginSnapshotCheck, checker_of
 from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeTransfer, TransferStep
 from cloudless.coordinator.volumes.snapshots.copies import starts
+from cloudless.coordinator.workloads.core.restarts import is_working
+from cloudless.coordinator.workloads.core.start_obstacles import start_obstacle
 from cloudless.coordinator.workloads.core.stops import USER
 from cloudless.coordinator.workloads.core.waking import is_asleep
 from cloudless.core.model import Severity
+from cloudless.errors import FailedPrecondition
 from cloudless.resources.app.updates import AppUpdatePhase as Phase
 from cloudless.resources.app.updates import AppUpdateVolume
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
@@ -34,6 +37,30 @@ from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeSnapsh
 
 _RETRY_MS: Final = 2_000
 _RETRY_MS_MAX: Final = 600_000
+
+
+def require_return(draft: Draft) -> None:
+    """Raises FailedPrecondition (CannotStart) if a workload of the app works, but could not start again once the app
+    has been stopped for the way back."""
+    state, now_ms = draft.state, draft.deadlines.now_ms
+    for name, record in draft.records.items():
+        if is_working(state, record) and (obstacle := start_obstacle(state, record, now_ms=now_ms)) is not None:
+            raise FailedPrecondition(
+                f"app {draft.name} keeps running, because workload {name} could not start again: {obstacle.message}",
+                reason="CannotStart",
+                remedy=f"correct that first; to go back anyway, stop workload {name} and repeat this",
+            )
+
+
+def revert_or_abandon(draft: Draft, cause: str) -> None:
+    """Reverts a failed update, or ends it if that would stop a workload that could not start again."""
+    try:
+        if draft.update.volumes:
+            require_return(draft)
+    except FailedPrecondition as error:
+        abandon(draft, f"{cause[:TEXT_MAX]}; {error.message}")
+    else:
+        revert(draft, cause)
 
 
 def revert(draft: Draft, cause: str) -> None:

@@ -18,7 +18,6 @@ from cloudless.coordinator.volumes.core.snapshots import is_usable
 from cloudless.coordinator.workloads.core.image_digests import digests_of
 from cloudless.coordinator.workloads.core.preparation import running_generation, stops_first
 from cloudless.coordinator.workloads.core.records.rollouts import images_differ
-from cloudless.coordinator.workloads.core.restarts import is_working
 from cloudless.coordinator.workloads.core.start_obstacles import start_obstacle
 from cloudless.coordinator.workloads.core.waking import is_asleep
 from cloudless.core.model import WorkloadRecord
@@ -184,7 +183,7 @@ def begin_undo(draft: Draft, *, actor: str) -> None:
             raise _no_undo(why, by_hand, draft)
     held = tuple(AppUpdateVolume(saved.name, before=saved.before) for saved in last.volumes)
     if held:
-        _require_return(draft)
+        reverting.require_return(draft)
     draft.add(AppUpdate(actor=actor, restore_data=True, undoes=last.number, images=last.images))
     draft.change(workloads=last.workloads, volumes=held)
     draft.blame(image.after for image in last.images)
@@ -223,26 +222,13 @@ def begin_restore(draft: Draft, update: AppUpdate, *, cause: str) -> None:
     """Stops the app, returns the volumes of `update` to their snapshots, and starts the app as it is defined now.
     Raises FailedPrecondition (CannotStart)."""
     if update.volumes:
-        _require_return(draft)
+        reverting.require_return(draft)
     watched = tuple(AppUpdateWorkload(record.metadata.name, health.expected_of(record)) for record in members(draft))
     draft.add(replace(update, restore_data=True, workloads=watched))
     reverting.revert(draft, cause)
     for name, record in draft.records.items():
         if update.volumes and record.preparation is not None:  # it would start the outgoing version on the old data
             draft.commands.append(AdvancePreparation(draft.namespace, name, record.generation))
-
-
-def _require_return(draft: Draft) -> None:
-    """Raises FailedPrecondition (CannotStart) if a workload of the app works, but could not start again once the app
-    has been stopped for a restore."""
-    state, now_ms = draft.state, draft.deadlines.now_ms
-    for name, record in draft.records.items():
-        if is_working(state, record) and (obstacle := start_obstacle(state, record, now_ms=now_ms)) is not None:
-            raise FailedPrecondition(
-                f"app {draft.name} keeps running, because workload {name} could not start again: {obstacle.message}",
-                reason="CannotStart",
-                remedy=f"correct that first; to restore the data anyway, stop workload {name} and repeat this",
-            )
 
 
 def _has_same_tags(draft: Draft, update: AppUpdate) -> bool:

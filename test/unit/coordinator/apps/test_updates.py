@@ -539,6 +539,20 @@ def test_a_return_to_old_data_is_refused_until_a_workload_that_could_not_start_a
     assert shop.read("rows") == "old"
 
 
+@pytest.mark.parametrize("cause", ["secret/login does not exist", "node n1, which has its volumes, does not accept"])
+def test_a_failed_or_cancelled_update_stops_no_workload_that_could_not_start_again(cause):
+    shop = ShopWithPassword()
+    shop.migrate()
+    (running,) = shop.ready("db")
+    CANNOT_RESTART[cause](shop)
+    with pytest.raises(FailedPrecondition, match="workload db could not start again"):
+        shop.decide(advancing.cancel)
+    shop.fail()
+    assert (shop.ready("db"), shop.last.phase) == ([running], Phase.FAILED)
+    assert "keeps its new images" in shop.last.message
+    assert cause.replace("/", " ") in shop.last.message
+
+
 def test_an_app_is_neither_applied_nor_deleted_during_its_update():
     shop = Shop()
     shop.migrate()
