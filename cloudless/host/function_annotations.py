@@ -1,13 +1,12 @@
 """Frees the annotations of a daemon's functions, which only type checkers read.
 
-Since Python 3.14, each annotated function has a second function that computes its annotations, also under
-`from __future__ import annotations`. A coordinator has more than 12,000 of them.
+Since Python 3.14, each annotated function has a second function that computes its annotations. A coordinator
+has more than 12,000 of them.
 """
 
 from __future__ import annotations
 
 import contextlib
-import sys
 from collections.abc import Iterator
 from importlib.machinery import SourceFileLoader
 from types import FunctionType, ModuleType
@@ -33,8 +32,7 @@ def dropped() -> Iterator[None]:
             for function in _functions(module):
                 function.__annotate__ = None  # type: ignore[attr-defined,unused-ignore]
 
-    if sys.version_info >= (3, 14):
-        SourceFileLoader.exec_module = execute_and_drop  # type: ignore[assignment,method-assign]
+    SourceFileLoader.exec_module = execute_and_drop  # type: ignore[assignment,method-assign]
     try:
         yield
     finally:

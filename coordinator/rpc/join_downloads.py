@@ -130,8 +130,7 @@ class JoinDownloads:
                 writer.close()
                 await asyncio.wait_for(writer.wait_closed(), _STALL_S)
         finally:
-            with suppress(AttributeError):  # early releases of Python 3.11 raise that once the transport is closed
-                writer.transport.abort()
+            writer.transport.abort()
 
     async def _respond(self, head: str, writer: asyncio.StreamWriter) -> None:
         """Checks a request's ticket, and sends the script or file. Raises CloudlessError only before it has written."""

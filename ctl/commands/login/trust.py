@@ -5,7 +5,7 @@ import re
 import socket
 import ssl
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 from urllib.parse import urlsplit
 
 from cryptography import x509
@@ -88,11 +88,7 @@ def _presented(host: str, port: int) -> list[bytes]:
             socket.create_connection((host, port), _CONNECT_TIMEOUT_S) as raw,
             tls.wrap_socket(raw, server_hostname=WITH_ROOTS) as secured,
         ):
-            connection: Any = secured
-            if hasattr(connection, "get_unverified_chain"):
-                return list(connection.get_unverified_chain())
-            chain = connection._sslobj.get_unverified_chain() or ()  # public from Python 3.13
-            return [ssl.PEM_cert_to_DER_cert(certificate.public_bytes()) for certificate in chain]
+            return list(secured.get_unverified_chain())
     except (OSError, UnicodeError) as error:
         raise Unavailable(
             f"cannot reach the coordinator at {host}:{port}: {error}",

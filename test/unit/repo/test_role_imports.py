@@ -18,7 +18,7 @@ print(*(name for name, module in list(sys.modules.items()) if name not in before
 """
 AGENT = "agent.main agent.runtime.containerd.runtime agent.runtime.process.runtime agent.network.services"
 RPC = "cloudless google grpc grpc_health grpc_reflection grpc_tools typing_extensions"
-DAEMON = f"{RPC} bcrypt cryptography greenlet msgspec opentelemetry prometheus_client structlog"
+DAEMON = f"{RPC} bcrypt cachetools cryptography greenlet msgspec opentelemetry prometheus_client structlog"
 HTTP_SERVER = "aiohappyeyeballs aiohttp aiosignal attr frozenlist idna multidict propcache uvloop yarl"
 CODECS = "backports brotli zstandard"  # the HTTP libraries load those that are installed
 HOLDER = f"{DAEMON} {HTTP_SERVER} {CODECS} blake3 pyeclib pyeclib_c"
