@@ -2,6 +2,8 @@
 
 # ruff: noqa
 # fmt: off
+from __future__ import annotations
+
 from typing import TYPE_CHECKING
 
 from cloudless.api.methods import Paged, Streaming, Unary

@@ -13,6 +13,8 @@ _HEAD: Final = '''\
 
 # ruff: noqa
 # fmt: off
+from __future__ import annotations
+
 from typing import TYPE_CHECKING
 
 from cloudless.api.methods import Paged, Streaming, Unary
