@@ -35,10 +35,12 @@ _WGET: Final = "wget -qi- --no-proxy --no-check-certificate"
 
 # Every character counts here. wget comes first because it can fail silently, which leaves the diagnosis to curl.
 # `--no-check` is `--no-check-certificate`. Both programs enforce a pinned key although they ignore the certificate.
+# The option that reads the URL is last, so that a line which mail has wrapped fetches nothing without the pin in `$@`.
 _FETCH_PINNED: Final = (
-    "echo $u|wget -qi- -O- -t1 -T9 --no-proxy --no-check $@ 2>&-||echo url=$u|curl -fsSgk0K- -m9 -x '' $@"
+    "echo $u|wget $@ -t1 -T9 --no-proxy --no-check -qO- -i- 2>&-||echo url=$u|curl $@ -m9 -x '' -fsSgk0K-"
 )
-_SHORT_FLAGS: Final = ("dedicated", "user", "new-identity")
+# The letter of each choice, at the end of the short line's path.
+LETTERS: Final = {MACOS: "m", "dedicated": "d", "user": "u", "new_identity": "n"}
 _DOWNLOADING: Final = (
     '(x(){{ echo "$1" >&2;exit 1;}};for a in {addresses};do u=https://$a{path};'
     f'if command -v curl >/dev/null;then s=$(echo "url=$u"|{_CURL} -sS);'
@@ -138,7 +140,7 @@ def lines_for(
         return lines
     lines |= host_lines_for(made.jwt, made.download, node=node, **flags)
     if made.invitation.path:
-        given = [flag for flag, is_given in zip(_SHORT_FLAGS, (dedicated, user, new_identity), strict=True) if is_given]
+        given = [flag for flag, is_given in {**flags, "user": user}.items() if is_given]
         lines |= {
             LINUX: _short_line(made.invitation, given),
             MACOS: _short_line(made.invitation, [MACOS, *given]),
@@ -146,17 +148,19 @@ def lines_for(
     return lines
 
 
-def _short_line(invitation: control_pb2.JoinInvitation, words: Sequence[str]) -> str:
-    """Returns the line that fetches and runs a full line. The coordinator reads `words` from the end of the path."""
-    path = "+".join((invitation.path, *words))
+def _short_line(invitation: control_pb2.JoinInvitation, choices: Sequence[str]) -> str:
+    """Returns the line that fetches and runs a full line. Its steps are joined by `&&`, so that a line break before the
+    pin skips the fetch."""
+    letters = "".join(LETTERS[choice] for choice in choices)
+    path = f"{invitation.path}+{letters}" if letters else invitation.path
     pin = "--pinnedpubkey sha256//" + base64.b64encode(bytes.fromhex(invitation.key_sha256)).decode()
     if len(invitation.addresses) == 1:
         url = shlex.quote(f"https://{invitation.addresses[0]}{path}")
-        fetch = f"u={url};s=$({_FETCH_PINNED})"
+        fetch = f"u={url}&&s=$({_FETCH_PINNED})"
     else:
         addresses = shlex.join(invitation.addresses)
         fetch = f"for a in {addresses};do u=https://$a{shlex.quote(path)};s=$({_FETCH_PINNED})&&break;done"
-    return f' (set -- {pin};{fetch};eval "${{s:?no download}}")'
+    return f' (set -- {pin}&&{fetch};eval "${{s:?run cloudlessctl join again}}")'
 
 
 def line_for(

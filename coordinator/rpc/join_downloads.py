@@ -1,6 +1,6 @@
 """Serves a release to `curl` and `wget` on a device that is about to enrol (see `cloudless.identity.join_line`).
 
-    GET /j/CODE[+macos][+FLAG...]                           the full join command, with the JWT
+    GET /j/CODE[+LETTERS]                                   the full join command, with the JWT
     GET /join/TOKEN_ID/RELEASES/TICKET/                     the script
     GET /join/TOKEN_ID/RELEASES/TICKET/FILE                 a file for a Mac or a Windows PC (`host_program.bootstrap`)
     GET /join/TOKEN_ID/RELEASES/TICKET/ARCHITECTURE/FILE    a file of that architecture's release
@@ -36,7 +36,7 @@ from cloudless.coordinator.rpc.connections.sources import peer_name
 from cloudless.core.model import JoinToken
 from cloudless.errors import CloudlessError, NotFound, ResourceExhausted, TokenRefused
 from cloudless.host_program import bootstrap
-from cloudless.identity.join_line import MACOS, WINDOWS, host_lines_for, line_for, script_for
+from cloudless.identity.join_line import LETTERS, MACOS, WINDOWS, host_lines_for, line_for, script_for
 from cloudless.release.metadata import ARCHITECTURES, FILE_BYTES_MAX, INSTALLER, ROOT, TARGETS, bundle_name
 
 BYTES_PER_S_MAX: Final = 32 * 2**20  # of all downloads together
@@ -52,7 +52,7 @@ _STALL_S: Final = 60
 _REQUEST: Final = re.compile(
     r"GET /join/([\w-]{1,64})/([\w.+-]{1,128})/([\w-]{22})/([\w./-]{0,160}) HTTP/1\.[01]\r\n", re.ASCII
 )
-_INVITED: Final = re.compile(r"GET /j/(\w{1,32})([\w-]{22})((?:\+[a-z-]{1,16}){0,4}) HTTP/1\.[01]\r\n", re.ASCII)
+_INVITED: Final = re.compile(r"GET /j/(\w{1,32})([\w-]{22})(?:\+([a-z]{1,4}))? HTTP/1\.[01]\r\n", re.ASCII)
 _TOKEN_PREFIX: Final = "jt-"  # noqa: S105 (of a token's id)
 _PREFIX: Final = re.compile(r"(.+)/(\d{1,10})", re.ASCII)
 _STATUS: Final[Mapping[type[CloudlessError], HTTPStatus]] = {
@@ -135,7 +135,8 @@ class JoinDownloads:
     async def _respond(self, head: str, writer: asyncio.StreamWriter) -> None:
         """Checks a request's ticket, and sends the script or file. Raises CloudlessError only before it has written."""
         if invited := _INVITED.match(head):
-            token_id, words = _TOKEN_PREFIX + invited[1], invited[3].split("+")
+            token_id = _TOKEN_PREFIX + invited[1]
+            words = [choice for choice, letter in LETTERS.items() if letter in (invited[3] or "")]
             if not hmac.compare_digest(invited[2], _code(self._backend, token_id)):
                 raise TokenRefused("the join command is not valid", remedy="copy the whole command")
             try:
@@ -184,7 +185,7 @@ class JoinDownloads:
             raise NotFound("the fabric has no release for new devices", remedy="run `cloudlessctl join` again")
         log.info("security.join_token_fetched", token=token_id, peer=peer_name(writer.get_extra_info("peername")))
         jwt, node = self._backend.signed(token), "" if token.node_pattern == "*" else token.node_pattern
-        flags = {"dedicated": "dedicated" in words, "new_identity": "new-identity" in words}
+        flags = {"dedicated": "dedicated" in words, "new_identity": "new_identity" in words}
         if MACOS in words:
             return host_lines_for(jwt, download, node=node, **flags)[MACOS]
         return line_for(jwt, node=node, archive="", user="user" in words, download=download, **flags)

@@ -112,7 +112,8 @@ def join(
     if format != "table":
         formats.print_data(app, format, {"command": line, "commands": lines, "token": formats.plain(answer.token)})
         return
-    app.note(f"# run this on the new machine, once, until {instant(answer.token.expires_at_ms)}:")
+    restart = ", or the coordinator's next start" if answer.invitation.path else ""
+    app.note(f"# run this on the new machine, once, until {instant(answer.token.expires_at_ms)}{restart}:")
     app.print(line)
     if not sys.stdout.isatty() or system in _PLACES:
         return

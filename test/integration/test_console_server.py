@@ -493,7 +493,7 @@ async def test_there_is_a_join_command_for_each_system(coordinator, tmp_path):
     async with logged_in(coordinator, "coordinator", await coordinator.api_token((Role.ADMIN, "*"))) as admin:
         made = await admin.json("POST", "/console/join", {"node": "air"})
         lines = made["hostCommands"]
-        assert (len(made["command"]) < 300, "+macos" in lines["macos"], "--name=air" in lines["windows"]) == (True,) * 3
+        assert (len(made["command"]) < 300, "+m" in lines["macos"], "--name=air" in lines["windows"]) == (True,) * 3
 
 
 async def test_the_join_command_comes_with_the_ports_that_it_opens(coordinator):

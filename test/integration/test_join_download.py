@@ -105,7 +105,7 @@ async def test_the_short_command_sends_its_secret_only_to_the_pinned_key(c, tmp_
     made, other = await _invited(c), await _invited(c)
     made.invitation.key_sha256 = "0" * 64
     done = await _run(made, tmp_path, program)
-    assert (done.returncode != 0, "no download" in done.stderr, requests) == (True, True, [])
+    assert (done.returncode != 0, "run cloudlessctl join again" in done.stderr, requests) == (True, True, [])
     ticket = other.download.path.split("/")[-2]  # which an eavesdropper can get
     for wrong in (ticket, made.invitation.path[-22:]):
         other.invitation.path = other.invitation.path[:-22] + wrong

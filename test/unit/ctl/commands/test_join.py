@@ -190,9 +190,9 @@ def test_a_terminal_shows_a_command_for_each_system_and_a_pipe_gets_one(ctl: Ctl
     assert list(shown["commands"]) == ["linux", "macos", "windows"]
     assert shown["command"] == shown["commands"]["windows"]
     assert shown["command"].endswith("@('--name=air','--dedicated')}")
-    assert "+macos+dedicated;" in shown["commands"]["macos"]
+    assert "+md&&" in shown["commands"]["macos"]
     monkeypatch.setattr(join, "sys", Mock())  # whose standard output is a terminal
-    assert re.search(r"on a Mac, in Terminal:\n .*\+macos.*\n\n.*in PowerShell:\n &\{.*\}\n$", ctl("join").err)
+    assert re.search(r"on a Mac, in Terminal:\n .*\+m&&.*\n\n.*in PowerShell:\n &\{.*\}\n$", ctl("join").err)
 
 
 def test_a_mac_gets_an_arm64_release_and_cannot_join_with_an_archive(ctl: Ctl, laptop) -> None:
