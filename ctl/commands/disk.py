@@ -1,5 +1,6 @@
 """Implements `disk`, which shows what Cloudless keeps on this computer and on each node, and frees the caches."""
 
+import os
 import shutil
 import sys
 import tempfile
@@ -136,6 +137,9 @@ def _places(cache: Path, *, with_installation: bool) -> Iterator[Place]:
 def _empty(app: App, cache: Place) -> None:
     """Deletes a cache's entries, or warns why it cannot. Each is renamed first, so that no later command takes the rest
     of an interrupted deletion for a whole entry."""
+    if cache.path.is_symlink() or os.path.ismount(cache.path):
+        app.note(f"warning: {cache.path} is a link or a mount point, which may hold other files, so it is kept")
+        return
     try:
         with caches.exclusively(cache.path):
             trash = Path(tempfile.mkdtemp(prefix=".freed-", dir=cache.path))
@@ -143,7 +147,7 @@ def _empty(app: App, cache: Place) -> None:
                 if entry.name not in (_RELEASES, trash.name):
                     entry.rename(trash / entry.name)
             _remove(trash)
-            if not cache.path.is_symlink() and not any(cache.path.iterdir()):
+            if not any(cache.path.iterdir()):
                 cache.path.rmdir()
     except BlockingIOError:
         app.note(f"warning: a running command uses {cache.path}, so it is kept")

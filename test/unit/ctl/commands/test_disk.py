@@ -61,3 +61,18 @@ def test_freeing_keeps_releases_data_and_a_cache_in_use(cache, tmp_path, capsys)
     disk(capsys, "--free")
     assert files() == {"release/dist/1/bundle", "map/groups"}
     assert (tmp_path / ".local/state/cloudless-agent/agent/volume").exists()
+
+
+def test_a_cache_that_is_a_link_is_not_emptied(cache, tmp_path, capsys):
+    (tmp_path / "big").mkdir()
+    (tmp_path / "big/thesis.txt").write_text("mine")
+    (cache / "programs").symlink_to(tmp_path / "big")
+    _, said = disk(capsys, "--free")
+    assert (tmp_path / "big/thesis.txt").read_text() == "mine"
+    assert f"{cache}/programs is a link" in said
+
+
+def test_a_cache_that_is_a_mount_point_is_not_emptied(cache, capsys, monkeypatch):
+    monkeypatch.setattr(os.path, "ismount", lambda path: str(path) == f"{cache}/environments")
+    disk(capsys, "--free")
+    assert ((cache / "environments/a").exists(), (cache / "uv/a").exists()) == (True, False)
