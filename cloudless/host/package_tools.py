@@ -56,9 +56,10 @@ def _fetch(pin: str, directory: Path, *, extra: str) -> None:
         command = [sys.executable, "-I", "-m", "pip", "install", "--no-deps", "--only-binary=:all:", pin]
         if subprocess.run([*command, f"--target={scratch}/tool"], input=b"", capture_output=True).returncode:
             raise FailedPrecondition(
-                f"{pin.partition('=')[0]} is not installed, and pip finds no wheel of {pin} for this machine",
+                f"{pin.partition('=')[0]} is not installed, and {pin} cannot be fetched: pip is missing or offline, "
+                "or finds no wheel for this machine",
                 reason="ToolMissing",
-                remedy=f"use another machine, or run: {install_command(extra)}",
+                remedy=f"run: {install_command(extra)}",
             )
         if not directory.exists():  # another process may have been faster
             os.rename(f"{scratch}/tool", directory)

@@ -91,6 +91,7 @@ def test_the_release_on_this_computer_checks_expressions_without_a_fabric(instal
         assert user.run(*without_uv, "test", "sum.yaml", "--stubs", "sum.test.yaml").startswith("PASS")
         refused = user.attempt(*without_uv, "validate", "typo.yaml")
         assert (refused.returncode, "column 10 of the expression" in refused.stderr) == (2, True)
+        assert user.run(*without_uv[:2], installed / "python", "-", stdin=BUILDER) == "skipped\n"
     finally:
         (release / "python").unlink()
     lacking = user.attempt(*without_uv, "validate", "sum.yaml")

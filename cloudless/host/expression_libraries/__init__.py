@@ -13,25 +13,23 @@ import contextlib
 import importlib
 from collections.abc import Iterator
 from contextvars import ContextVar
-from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
 
 from cloudless.errors import FailedPrecondition
 from cloudless.host.expression_libraries import server
 
-_lenders: Final = ContextVar[tuple[Path, ...] | None]("lenders", default=None)
+_may_borrow: Final = ContextVar("may_borrow", default=False)
 
 
 @contextlib.contextmanager
-def borrowed(*pythons: Path) -> Iterator[None]:
-    """Lets the block borrow a missing library on first use, which then stays available. These interpreters are asked
-    for CEL before one is fetched."""
-    token = _lenders.set((*(_lenders.get() or ()), *pythons))
+def borrowed() -> Iterator[None]:
+    """Lets the block borrow a missing library on first use, which then stays available."""
+    token = _may_borrow.set(True)
     try:
         yield
     finally:
-        _lenders.reset(token)
+        _may_borrow.reset(token)
 
 
 def cel_environment(variables: tuple[str, ...], *, extended: bool) -> Any:
@@ -39,16 +37,16 @@ def cel_environment(variables: tuple[str, ...], *, extended: bool) -> Any:
     try:
         return server.environment(variables, extended)
     except ImportError:
-        if (pythons := _lenders.get()) is None:
+        if not _may_borrow.get():
             raise
     from cloudless.host.expression_libraries import remote
 
-    return remote.Environment(remote.connect(pythons), variables, extended)
+    return remote.Environment(remote.connect(), variables, extended)
 
 
 def re2() -> ModuleType:
     """Raises ImportError."""
-    if _lenders.get() is None:
+    if not _may_borrow.get():
         return importlib.import_module("re2")
     from cloudless.host import package_tools
 

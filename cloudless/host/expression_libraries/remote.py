@@ -7,6 +7,7 @@ import os
 import subprocess
 import sys
 import tempfile
+import textwrap
 import threading
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -24,12 +25,14 @@ from cloudless.host.expression_libraries import server
 from cloudless.host.python_packages.pip_settings import PipSettings
 
 PIN: Final = "cel-expr-python==0.1.4"  # as in constraints.txt
+# As in `release.installation`, which the small wheel lacks.
+RELEASE_PYTHONS: Final = ("~/.local/lib/cloudless-agent/current/bin/python", "/opt/cloudless/current/bin/python")
 _NEWEST_PYTHON: Final = (3, 14)  # for which that has wheels
 
 
 class Server:
     def __init__(self, python: Sequence[str | Path], environment: Mapping[str, str]) -> None:
-        """Starts the process, and waits until it has loaded the library. Raises ImportError with its last words."""
+        """Starts the process, and waits until it has loaded the library. Raises ImportError with its message."""
         self._lock = threading.Lock()
         self._start = (python, environment)
         self._process: Any = None
@@ -51,7 +54,7 @@ class Server:
             except EOFError:
                 self._process.communicate()
                 said.seek(0)
-                raise ImportError(" ".join(said.read().split())[-300:]) from None
+                raise ImportError(textwrap.shorten(said.read(), 200)) from None
         self._owner = os.getpid()  # the process that may use the pipes; 0 while they are out of step
 
     def _receive(self) -> Any:
@@ -78,18 +81,18 @@ class Server:
         return answer
 
 
-def connect(pythons: tuple[Path, ...]) -> Server:
-    """Returns the server of the first of these interpreters that has the library, or else of one that uv prepares.
-    Raises ImportError."""
-    found = _connect(pythons)
+def connect() -> Server:
+    """Returns a server in the Python of a release on this computer, or else in one that uv prepares. Raises
+    ImportError."""
+    found = _connect()
     if isinstance(found, str):
         raise ImportError(found)
     return found
 
 
 @cache  # a failure too, which would otherwise be repeated for each expression
-def _connect(pythons: tuple[Path, ...]) -> Server | str:
-    for python in pythons:
+def _connect() -> Server | str:
+    for python in map(os.path.expanduser, RELEASE_PYTHONS):
         with contextlib.suppress(ImportError, OSError):
             return Server([python], os.environ)
     try:

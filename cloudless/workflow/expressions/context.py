@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
 # Ends the error of an installation without the libraries for expressions.
-INSTALL_LIBRARIES: Final = "install the extra [expressions] (docs/install.md) on a 64-bit system without musl"
+INSTALL_LIBRARIES: Final = "the extra [expressions] installs it, on Python 3.14 or older and 64 bits without musl"
 
 
 class ExpressionError(ValueError):

@@ -12,9 +12,9 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.commands.workflow.expressions import borrowed_libraries
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.resources import manifests
+from cloudless.host import expression_libraries
 from cloudless.yamlfile.loader import BYTES_MAX
 
 if TYPE_CHECKING:
@@ -62,7 +62,7 @@ def run_tests(
     if ignore and not against:
         raise usage("--ignore needs --against")
     scenarios = scenario.read(_read(stubs), stubs) if stubs else [scenario.Scenario()]
-    with borrowed_libraries():
+    with expression_libraries.borrowed():
         suite = _suite(app, paths)
         for case in scenarios:
             suite.check_stubs(case, case.stubs)

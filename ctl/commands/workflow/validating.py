@@ -8,11 +8,11 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.commands.workflow.expressions import borrowed_libraries
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.table import safe
 from cloudless.ctl.resources import manifests
 from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.host import expression_libraries
 
 
 @command("validate")
@@ -47,7 +47,7 @@ def validate(
 
     if not paths and not files:
         raise usage("no file was given", "name files or directories, or - for stdin")
-    with borrowed_libraries():
+    with expression_libraries.borrowed():
         found = manifests.read_all(app, (*files, *paths), recursive=recursive).of(WorkflowManifest)
         workflows = [(doc, compile_workflow(doc.metadata, doc.spec)) for doc in found]
     if not found:

@@ -10,6 +10,7 @@ from cloudless.coordinator.access.core.policy import cel as policy
 from cloudless.errors import Internal
 from cloudless.host.expression_libraries import remote
 from cloudless.release import checkout
+from cloudless.release.installation import Installation
 from cloudless.testing.workflow.expressions import CEL, evaluated, generate
 from cloudless.workflow.engine.model.graph import Language
 from cloudless.workflow.expressions.cel import compiler, functions, syntax
@@ -86,3 +87,8 @@ def test_a_lost_process_is_no_result_of_an_expression_and_is_replaced(server):
 
 def test_the_fetched_version_is_the_tested_one():
     assert remote.PIN in checkout.beside("constraints/constraints.txt").read_text().split()
+
+
+def test_it_looks_for_releases_where_they_are_installed():
+    installations = (Installation(home=Path("~")), Installation())
+    assert tuple(str(each.current / "bin/python") for each in installations) == remote.RELEASE_PYTHONS
