@@ -77,8 +77,8 @@ def test_the_coordinator_checks_and_runs_the_expressions_of_a_client_on_3_15(ins
     assert refused.returncode
     assert "column 10 of the expression" in refused.stderr
     user.run("cloudlessctl", "apply", "-f", "sum.yaml")
-    run = json.loads(user.run("cloudlessctl", "run", "workflow/sum", "--set", "a=5", "--wait", "-o", "json"))
-    assert run["output"] == [7, "AB", True]
+    said = user.run("cloudlessctl", "run", "workflow/sum", "--set", "a=5", "--wait")
+    assert json.loads(said.partition("\n")[2]) == [7, "AB", True]
 
 
 def test_the_release_on_this_computer_checks_expressions_without_a_fabric(installed, user):
@@ -114,5 +114,5 @@ def test_the_printed_command_adds_an_extra_on_3_15(installed, user):
     without_3_14 = ("env", "-u", "CLOUDLESS_CONFIG", "UV_PYTHON_PREFERENCE=only-managed")
     refused = user.attempt(*without_3_14, "cloudless-coordinator", "--data-dir", user.home / "data")
     assert refused.returncode
-    assert "cel-expr-python" in refused.stderr
+    assert "cel-expr-python" in refused.stdout
     assert not (user.home / "data").exists()

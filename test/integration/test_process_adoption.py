@@ -306,7 +306,7 @@ asyncio.run(main(*sys.argv[1:]))
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="becomes another user")
 async def test_an_agent_that_is_not_root_has_fewer_features_and_says_so(tmp_path):
-    interpreter = next(p for p in ("/usr/bin/python3", shutil.which("python3")) if p and os.path.exists(p))
+    interpreter = os.path.realpath(sys.executable)  # the checkout may be closed to that user
     directory = Path("/var/tmp") / f"cloudless-{uuid.uuid4().hex}"
     directory.mkdir(mode=0o700)
     os.chown(directory, 54321, 54321)
