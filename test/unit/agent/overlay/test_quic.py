@@ -90,8 +90,9 @@ async def test_session_survives_loss_duplication_and_reordering(pair):
         two.got.clear()
         filling = bytes(1000)  # large enough that each packet needs its own datagram
         sent = [packet(one.address, two.address, struct.pack("!H", number) + filling) for number in range(2000)]
-        for start in range(0, 2000, 20):
-            one.carry(sent[start : start + 20])
+        # aioquic drops a packet that 128 others have overtaken. At this rate, about 50 can.
+        for start in range(0, 2000, 5):
+            one.carry(sent[start : start + 5])
             await asyncio.sleep(0.002)
         await eventually(lambda: len(two.got), lambda count: count > 1600)
         await asyncio.sleep(0.1)
