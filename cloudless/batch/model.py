@@ -116,6 +116,10 @@ class Observer:
     def note(self, text: str) -> None:
         """Receives a message for the user."""
 
+    def confirm(self, question: str) -> bool | None:
+        """Asks the user a question, and returns the answer, or None if nobody can be asked."""
+        return None
+
     def activity(self, summary: MapSummary | None, text: str) -> None:
         """Receives what the client does or waits for now; `text` is empty while items run."""
 
