@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
+from collections.abc import Iterator
 from typing import Final
 
 from cloudless.errors import AlreadyExists, CloudlessError, DiskFull, FailedPrecondition, InvalidArgument, NotFound
@@ -45,3 +47,13 @@ def explained(error: OSError) -> CloudlessError | None:
             f"{shown} cannot be used: {error.strerror}", reason="FileUnusable", remedy="check the path and its disk"
         )
     return None
+
+
+@contextlib.contextmanager
+def writing(path: str | os.PathLike[str]) -> Iterator[None]:
+    """Makes an `OSError` of the block name `path`. That of a write names no file, and that of a copy its source."""
+    try:
+        yield
+    except OSError as error:
+        error.filename, error.filename2 = os.fspath(path), None
+        raise

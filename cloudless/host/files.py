@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from cloudless.host import portable
@@ -13,12 +13,31 @@ from cloudless.host import portable
 PRIVATE_FILE = 0o600
 PRIVATE_DIRECTORY = 0o700
 _REPLACE_ATTEMPTS, _REPLACE_PAUSE_S = 50, 0.02
+_SYNCS_AT_ONCE = 8  # a disk serves them with one flush
 
 
 def sync_directory(directory: Path) -> None:
     """Makes the directory's entries durable."""
     if portable.POSIX:  # Windows cannot open a directory
         _sync(directory, os.O_DIRECTORY)
+
+
+def sync_all(paths: Iterable[str | Path]) -> None:
+    """Makes those of the files and directories durable that exist and can be opened. Raises OSError."""
+
+    def sync(path: str | Path) -> None:
+        with contextlib.suppress(FileNotFoundError, NotADirectoryError, PermissionError):
+            if not os.path.islink(path):
+                _sync(Path(path))
+
+    if len(listed := list(paths)) < _SYNCS_AT_ONCE:
+        for path in listed:
+            sync(path)
+        return
+    from concurrent.futures import ThreadPoolExecutor
+
+    with ThreadPoolExecutor(_SYNCS_AT_ONCE) as threads:
+        list(threads.map(sync, listed))
 
 
 def put_in_place(complete: Path, path: Path) -> None:

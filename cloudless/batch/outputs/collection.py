@@ -19,6 +19,7 @@ from cloudless.batch.core.artifacts import Span
 from cloudless.batch.model import MapResult, MapSummary, Observer
 from cloudless.batch.outputs import merge
 from cloudless.batch.outputs.merge import Merger
+from cloudless.batch.outputs.printing import Printer
 from cloudless.batch.outputs.received import Received, parts_of, receive
 from cloudless.batch.outputs.results import Results, Staged, lay_out
 from cloudless.batch.pages import Planned
@@ -30,7 +31,7 @@ from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.wording import listed
 
 LAST_LINES: Final = 10
-PRINTED_BYTES_MAX: Final = 64 * 2**20
+HELD_BYTES_MAX: Final = 64 * 2**20  # of an output in memory, for an observer that does not print it
 NOT_COLLECTED: Final = "NotCollected"
 _LINE_CHARS_MAX: Final = 500
 _COMMIT_S: Final = 0.25  # results that arrive together share a sync of the journal
@@ -92,7 +93,7 @@ class Collector:
                     staged += self._take(planned, outcome, received)
             except NotFound:
                 lost.append((planned, outcome._replace(code=artifacts.MISSING, message="its result was lost")))
-            except (BadArchive, FileExistsError, NotADirectoryError) as error:
+            except (BadArchive, FileExistsError, IsADirectoryError, NotADirectoryError) as error:
                 self.failed(planned, outcome._replace(code="InvalidFiles", message=f"cannot store its files: {error}"))
             if time.monotonic() - since_s > _COMMIT_S:
                 self._commit(staged)
@@ -199,9 +200,13 @@ class Collector:
         staged.clear()
 
     def _print(self, planned: Planned, outcome: Outcome, received: Received) -> None:
-        """Passes an item's output to the observer. Files and large outputs go to a new results directory."""
+        """Passes an item's output to the observer. Files go to a new results directory, and so does an output that is
+        neither printed nor small."""
         stdout = received.streams.get(batches.STDOUT)
-        is_small = stdout is None or stdout.stat().st_size <= PRINTED_BYTES_MAX
+        if stdout is not None and isinstance(self._observer, Printer):
+            self._observer.output(planned.item.number, stdout)
+            stdout = None
+        is_small = stdout is None or stdout.stat().st_size <= HELD_BYTES_MAX
         output = stdout.read_bytes() if stdout is not None and is_small else b""
         if is_small and not received.written:
             lines = _last_lines(received.streams.get(batches.STDERR), LAST_LINES + 1)
@@ -217,7 +222,7 @@ class Collector:
             self._results = Results(Path(tempfile.mkdtemp(prefix=f"{self._summary.batch}-", dir=".")))
             self._resources.callback(self._results.close)
             where = f"{self._results.root.name}/; --results chooses the place"
-            self._observer.note(f"note: files and large outputs go to {where}, and --merge puts files in theirs")
+            self._observer.note(f"note: files go to {where}, and --merge puts files in theirs")
         kept = self._results.stage(received)
         self._results.commit([(planned.item.name, outcome.key, kept)])
         self._warn(planned, kept.warnings)

@@ -6,14 +6,16 @@ import contextlib
 import os
 import shutil
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Final, Generic, TypeVar
+from typing import BinaryIO, Final, Generic, TypeVar
 
 import msgspec
 
 from cloudless.batch.files.trees import digest_of
 from cloudless.errors import FailedPrecondition
+from cloudless.host.file_errors import writing
+from cloudless.host.files import write_atomic
 
 FORMAT: Final = 1
 
@@ -46,26 +48,13 @@ class Journal(Generic[L]):
         directory.mkdir(parents=True, exist_ok=True)
         self._file = (directory / "journal").open("a+b")
         try:
-            self._lock()
+            _lock(self._file, about)
             self._load()
         except BaseException:
             self._file.close()
             raise
         shutil.rmtree(self._staging, ignore_errors=True)
         self._staging.mkdir()
-
-    def _lock(self) -> None:
-        """Locks the journal, except on Windows, and raises FailedPrecondition if another batch has it."""
-        if sys.platform != "win32":
-            import fcntl
-
-            try:
-                fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
-                what = f"another batch is writing to {self._about}"
-                raise FailedPrecondition(
-                    what, reason="ResultsBusy", remedy="wait, or choose another directory"
-                ) from None
 
     def _load(self) -> None:
         """Loads the journal's intact lines, refuses a newer format, and prepares the file for appends."""
@@ -91,23 +80,27 @@ class Journal(Generic[L]):
     def close(self) -> None:
         """Deletes the staging directory, and closes the journal file."""
         shutil.rmtree(self._staging, ignore_errors=True)
-        self._file.close()
+        with writing(self.directory):
+            self._file.close()
 
     def _append(self, line: Line) -> None:
-        self._file.write(msgspec.json.encode(line) + b"\n")
+        with writing(self.directory):
+            self._file.write(msgspec.json.encode(line) + b"\n")
 
-    def record(self, lines: Iterable[L]) -> None:
-        """Appends the lines and syncs them, so that they survive a crash."""
+    def record(self, lines: Iterable[L], *, syncs: bool = True) -> None:
+        """Appends the lines. With `syncs`, they survive a power cut."""
         for line in lines:
             self._append(line)
-        self._file.flush()
-        os.fsync(self._file.fileno())
+        with writing(self.directory):
+            self._file.flush()
+            if syncs:
+                os.fsync(self._file.fileno())
 
     def note_batch(self, name: str) -> None:
         """Appends the batch's name to the journal, unless the journal was loaded with that name."""
         if name != self.batch:
             self._append(Line(batch=name, views=True))
-            self._file.flush()
+            self.record([], syncs=False)
 
     def new_path(self) -> Path:
         """Returns an unused path in the staging area."""
@@ -123,3 +116,33 @@ class Journal(Generic[L]):
             with contextlib.suppress(UnicodeEncodeError):
                 self._append(Line(file=path, stamp=stamp, digest=known[1]))
         return known[1]
+
+
+def _lock(file: BinaryIO, about: Path) -> None:
+    """Locks a journal, except on Windows, and raises FailedPrecondition if another batch has it."""
+    if sys.platform != "win32":
+        import fcntl
+
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            what = f"another batch is writing to {about}"
+            raise FailedPrecondition(what, reason="ResultsBusy", remedy="wait, or choose another directory") from None
+
+
+@contextlib.contextmanager
+def amending(directory: Path) -> Iterator[list[str]]:
+    """Locks the closed journal in the directory, yields its lines, and durably stores them as the block leaves them.
+    Raises OSError and FailedPrecondition."""
+    directory.mkdir(parents=True, exist_ok=True)
+    with (directory / "journal").open("a+b") as file:
+        _lock(file, Path.cwd())
+        file.seek(0)
+        lines = list(before := [text.decode(errors="replace") for text in file.read().splitlines()])
+        yield lines
+        with writing(directory):
+            os.fsync(file.fileno())
+            if sys.platform == "win32":  # it cannot replace an open file
+                file.close()
+            if lines != before:
+                write_atomic(directory / "journal", "".join(f"{text}\n" for text in lines).encode(), durable=True)

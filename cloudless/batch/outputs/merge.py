@@ -6,13 +6,9 @@ without the hidden files that exist there.
 
 from __future__ import annotations
 
-import contextlib
-import errno
 import os
 import re
-import shutil
-import stat
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -23,11 +19,13 @@ from cloudless.batch.core.invocation import Invoker
 from cloudless.batch.files import mentions, paths
 from cloudless.batch.files.payload import Payload
 from cloudless.batch.model import Existing
-from cloudless.batch.outputs.merge_journal import ABSENT, DIRECTORY, MergeJournal
-from cloudless.batch.outputs.received import Received, Written, parts_of, set_date
+from cloudless.batch.outputs.merge_journal import MergeJournal
+from cloudless.batch.outputs.merge_log import Preserving
+from cloudless.batch.outputs.path_states import ABSENT, DIRECTORY
+from cloudless.batch.outputs.received import Received, Written, parts_of
+from cloudless.batch.outputs.transaction import Changes
 from cloudless.batch.pages import Planned
 from cloudless.errors import FailedPrecondition
-from cloudless.host import portable
 
 EXISTS: Final = "FileExists"
 UNSEEN: Final = "FileNotSeen"
@@ -36,26 +34,30 @@ OUTSIDE: Final = "OutsideProject"
 
 
 @dataclass(slots=True)
-class _Plan:
-    states: dict[str, tuple[str, str]] = field(default_factory=dict)  # by path: before and after
-    written: dict[str, Written] = field(default_factory=dict)
-    deleted: list[str] = field(default_factory=list)
+class _Plan(Changes):
     kept: list[str] = field(default_factory=list)  # the user's files that --keep spares
     warnings: list[str] = field(default_factory=list)
 
 
 class Merger:
-    """Applies items' results to the user's files. `inputs` has the absolute paths of all items' inputs."""
+    """Applies items' results to the user's files. `inputs` has the absolute paths of all items' inputs.
+    `preserving` is as in `MergeLog.apply`."""
 
     def __init__(
-        self, journal: MergeJournal, sent: Payload, invoker: Invoker, existing: Existing, inputs: Iterable[str] = ()
+        self,
+        journal: MergeJournal,
+        sent: Payload,
+        invoker: Invoker,
+        existing: Existing,
+        inputs: Iterable[str] = (),
+        *,
+        preserving: Preserving | None = None,
     ) -> None:
+        self._preserving = preserving
         self._inputs = set(map(paths.resolved, inputs))
         self._journal, self._sent, self._invoker, self._existing = journal, sent, invoker, existing
         self._shared_places = [path for path in sent.named if paths.is_outside(path)]
         self._sizes = {path: os.path.getsize(path) for path in journal.shared}
-        self._umask = os.umask(0o077)
-        os.umask(self._umask)
 
     def new_path(self) -> Path:
         """Returns an unused path at which a result can be received."""
@@ -80,14 +82,11 @@ class Merger:
             )
             if not (plan.states[above][1] == DIRECTORY if above in plan.states else os.path.isdir(above)):
                 raise _refusal(CONFLICT, f"it wrote {paths.shown(path)}, but {paths.shown(above)} is no directory here")
-        # A crash from here on leaves a result that the next call finds incomplete.
-        self._journal.record(planned, plan.states, printed=prints and batches.STDOUT in received.streams)
-        self._apply(plan)
         for name, time_ns in received.notes.dated.items():
             if (path := _absolute(parts_of(name))) in planned.given or path in self._journal.shared:
-                with contextlib.suppress(FileNotFoundError):
-                    os.utime(path, ns=(time_ns, time_ns))
-        return plan.warnings
+                plan.dated[path] = time_ns
+        printed = prints and batches.STDOUT in received.streams
+        return plan.warnings + self._journal.apply(planned, plan, printed=printed, preserving=self._preserving)
 
     def _state_after(self, path: str, written: Written, planned: Planned) -> str:
         """Returns the state that a written entry gives its path. Refuses a link that leads outside the item's place."""
@@ -188,69 +187,6 @@ class Merger:
         if words[:2] == ["sh", "-c"] and not has_slot:
             words[2] = mentions.without_other_appends(words[2], os.path.basename(path))
         return self._sent.script_appends or mentions.appends(" ".join(words))
-
-    def _apply(self, plan: _Plan) -> None:
-        """Writes and deletes the plan's files: new ones first and deletions last, so that a crash loses no input whose
-        result is missing."""
-        if deletes_first := not plan.written.keys().isdisjoint(plan.deleted):
-            plan.warnings += _delete(plan.deleted)
-        renamed = {plan.states[deleted][0]: deleted for deleted in plan.deleted}  # by content
-        for path, written in sorted(plan.written.items(), key=lambda one: os.path.lexists(one[0])):
-            os.makedirs(
-                path if written.entry.kind is tarstream.Kind.DIRECTORY else os.path.dirname(path), exist_ok=True
-            )
-            if written.entry.kind is tarstream.Kind.DIRECTORY:  # it may only lose permissions, and none of its owner
-                os.chmod(path, stat.S_IMODE(os.stat(path).st_mode) & (written.entry.mode | 0o7700))
-            elif written.entry.kind is tarstream.Kind.SYMLINK:
-                with contextlib.suppress(FileNotFoundError):
-                    os.unlink(path)
-                os.symlink(written.entry.target, path)
-            elif written.entry.kind is tarstream.Kind.FILE:
-                self._put(written, path, renamed.get(str(written.digest), path))
-        if not deletes_first:
-            plan.warnings += _delete(plan.deleted)
-
-    def _put(self, written: Written, path: str, earlier: str) -> None:
-        """Atomically moves a received file to `path`. It gets no permission that it lacked at `earlier`, its path
-        before the item ran, unless the umask allows that."""
-        allowed = ~self._umask | (stat.S_IMODE(os.stat(earlier).st_mode) if os.path.isfile(earlier) else 0)
-        beside = os.path.join(os.path.dirname(path), f".cloudless-map-{os.getpid()}")
-        set_date(written)
-        try:
-            shutil.move(written.content, beside)
-            if os.path.isfile(earlier):
-                _copy_access(earlier, beside)
-            with open(beside, "rb" if portable.POSIX else "rb+") as file:
-                portable.set_mode(file.fileno(), written.entry.mode & 0o777 & allowed)
-                os.fsync(file.fileno())
-            os.replace(beside, path)
-        except BaseException:
-            with contextlib.suppress(OSError):
-                os.unlink(beside)
-            raise
-
-
-def _copy_access(old: str, new: str) -> None:
-    """Copies the owner, extended attributes and access lists of `old` to `new`, as far as the user may."""
-    status = os.stat(old)
-    with contextlib.suppress(OSError):
-        if portable.POSIX:
-            os.chown(new, status.st_uid, status.st_gid)
-    with contextlib.suppress(OSError):
-        for name in os.listxattr(old) if hasattr(os, "listxattr") else ():
-            if name.startswith(("user.", "system.posix_acl")):
-                os.setxattr(new, name, os.getxattr(old, name))
-
-
-def _delete(deleted: Sequence[str]) -> Iterator[str]:
-    """Deletes the paths, and yields a warning for each directory that stays because it has other files."""
-    for path in deleted:
-        try:
-            (os.rmdir if os.path.isdir(path) and not os.path.islink(path) else os.unlink)(path)
-        except OSError as error:
-            if error.errno not in (errno.ENOTEMPTY, errno.EEXIST):
-                raise
-            yield f"it deleted {paths.shown(path)}, which stays because it has other files here"
 
 
 def _absolute(parts: Sequence[str]) -> str:

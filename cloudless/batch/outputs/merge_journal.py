@@ -1,26 +1,26 @@
 """Records what one command has merged into one directory, so that a repeat does only what is missing.
 
 The journal lies in the user's state directory, because the directory itself must end as a local loop would leave it.
-Its paths are absolute and percent-encoded. The state of a path is the digest of a file, `DIRECTORY`, `LINK` with the
-target, or `ABSENT`.
+Its paths are absolute and percent-encoded.
 """
 
 from __future__ import annotations
 
-import os
-import stat
+import sys
+import time
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Final, Literal, NamedTuple
-from urllib.parse import quote, unquote_to_bytes
+from typing import Literal, NamedTuple
+
+import msgspec
 
 from cloudless.batch.files.paths import resolved
+from cloudless.batch.outputs import merge_log, path_states
 from cloudless.batch.outputs.journal import Journal, Line
+from cloudless.batch.outputs.path_states import ABSENT as ABSENT
+from cloudless.batch.outputs.path_states import DIRECTORY, LINK, decoded, encoded
+from cloudless.batch.outputs.transaction import Changes
 from cloudless.batch.pages import Planned
-
-ABSENT: Final = ""
-DIRECTORY: Final = "directory"
-LINK: Final = "link:"
 
 
 class _Line(Line, omit_defaults=True):
@@ -33,6 +33,7 @@ class _Line(Line, omit_defaults=True):
     printed: bool = False  # it had output, which no directory of results has kept
     given: dict[str, str] = {}
     wrote: dict[str, tuple[str, str]] = {}
+    time_ns: int = 0  # tells equal merges apart
 
 
 class Write(NamedTuple):
@@ -43,21 +44,13 @@ class Write(NamedTuple):
     original: str
 
 
-def _encoded(path: str) -> str:
-    """Returns the path percent-encoded."""
-    return quote(os.fsencode(path))
-
-
-def _decoded(path: str) -> str:
-    """Returns the path that a percent-encoded text stands for."""
-    return os.fsdecode(unquote_to_bytes(path))
-
-
 class MergeJournal:
     """Records the merges of one command. Raises OSError, and FailedPrecondition. Call `close` when done."""
 
     def __init__(self, directory: Path) -> None:
-        """Opens and locks the journal in the directory, and replays its lines into memory."""
+        """Finishes an interrupted merge, opens and locks the journal in the directory, and replays its lines."""
+        merge_log.recover()
+        self._log = merge_log.MergeLog(directory)
         self.journal = Journal(directory, _Line, about=Path.cwd())
         self.writes: dict[str, Write] = {}
         self.shared: Mapping[str, str] = {}
@@ -69,7 +62,10 @@ class MergeJournal:
             self._learn(line)
 
     def close(self) -> None:
-        self.journal.close()
+        try:
+            self.journal.close()
+        finally:
+            self._log.close(is_interrupted=sys.exception() is not None)
 
     @property
     def keys(self) -> set[str]:
@@ -85,7 +81,7 @@ class MergeJournal:
         """Updates the in-memory view of items and written paths from a journal line."""
         (self._items if line.item else self._works)[line.item or line.work] = line
         for text, (before, after) in line.wrote.items():
-            earlier = self.writes.get(path := _decoded(text))
+            earlier = self.writes.get(path := decoded(text))
             self.writes[path] = Write(
                 line.item, after, earlier.original if earlier and earlier.state == before else before
             )
@@ -95,39 +91,38 @@ class MergeJournal:
         that all items get, and `packages` stands for their environment."""
         self._work, self.shared = work, shared
         if work not in self._works:
-            given = {_encoded(path): digest for path, digest in shared.items()}
-            self._record(_Line(work=work, source=packages, given=given))
+            given = {encoded(path): digest for path, digest in shared.items()}
+            self.journal.record([line := _Line(work=work, source=packages, given=given)])
+            self._learn(line)
         self._is_current = {
             name: line.source == packages and self._has_same_files(line, shared) for name, line in self._works.items()
         }
 
-    def _record(self, line: _Line) -> None:
-        """Appends the line to the journal and applies it to the state in memory."""
-        self.journal.record([line])
-        self._learn(line)
-
-    def record(self, planned: Planned, wrote: Mapping[str, tuple[str, str]], *, printed: bool) -> None:
-        """Appends a line for a merged item: the files it got, those it wrote, and whether it printed."""
-        given = {_encoded(path): digest for path, digest in planned.given.items()}
-        changes = {_encoded(path): states for path, states in wrote.items()}
-        item, key, source = planned.item.name, planned.key, planned.source
-        self._record(
-            _Line(item=item, key=key, work=self._work, source=source, printed=printed, given=given, wrote=changes)
+    def apply(
+        self, planned: Planned, changes: Changes, *, printed: bool, preserving: merge_log.Preserving | None
+    ) -> list[str]:
+        """Applies an item's changes as a transaction, records the item, and returns warnings."""
+        line = _Line(
+            item=planned.item.name,
+            key=planned.key,
+            work=self._work,
+            source=planned.source,
+            printed=printed,
+            given={encoded(path): digest for path, digest in planned.given.items()},
+            wrote={encoded(path): states for path, states in changes.states.items()},
+            time_ns=time.time_ns(),
         )
+        warnings = self._log.apply(changes, msgspec.json.encode(line), preserving)
+        self.journal.record([line], syncs=False)  # the log has it
+        self._learn(line)
+        return warnings
 
     def state_of(self, path: str) -> str:
-        """Returns a file's digest, or a marker for a link, a directory, a special file or a missing path."""
-        try:
-            if os.path.islink(path):
-                return LINK + _encoded(os.readlink(path))
-            mode = os.stat(path).st_mode
-        except (FileNotFoundError, NotADirectoryError):
-            return ABSENT
-        return DIRECTORY if stat.S_ISDIR(mode) else self.journal.digest(path) if stat.S_ISREG(mode) else "special"
+        return path_states.state_of(path, self.journal.digest)
 
     @staticmethod
     def link_state(target: str) -> str:
-        return LINK + _encoded(target)
+        return LINK + encoded(target)
 
     def is_as_written(self, path: str) -> bool:
         """Returns whether the command has changed the path, and nobody has since."""
@@ -141,7 +136,7 @@ class MergeJournal:
     def _has_same_files(self, line: _Line, now: Mapping[str, str]) -> bool:
         """Returns whether the files given then have the digests in `now`. The command's own changes do not count, and
         neither does what the user has since done to its outputs."""
-        before = {_decoded(path): digest for path, digest in line.given.items()}
+        before = {decoded(path): digest for path, digest in line.given.items()}
         differing = (path for path in {*before, *now} if before.get(path) != now.get(path))
         return all(self.is_as_written(path) or (path not in before and path in self.writes) for path in differing)
 
@@ -153,9 +148,9 @@ class MergeJournal:
         result is of another script or input, or a second run would not start from the same input."""
         if (line := self._items.get(planned.item.name)) is None:
             return "missing"
-        changed = {_decoded(path): old for path, (old, new) in line.wrote.items() if new not in (old, DIRECTORY)}
+        changed = {decoded(path): old for path, (old, new) in line.wrote.items() if new not in (old, DIRECTORY)}
         if not changed:
-            changed = {_decoded(path): old for path, (old, new) in line.wrote.items() if new != old}
+            changed = {decoded(path): old for path, (old, new) in line.wrote.items() if new != old}
         if not changed and line.printed:
             return "missing"
         undone = {path for path, old in changed.items() if self.state_of(path) == old and not self.is_as_written(path)}
@@ -163,7 +158,7 @@ class MergeJournal:
         is_current = is_current and self._has_same_files(line, planned.given)
         if undone == changed.keys() and (undone or not is_current):
             return "missing"
-        has_lost_input = any(_decoded(path) in changed.keys() - undone for path in line.given)
+        has_lost_input = any(decoded(path) in changed.keys() - undone for path in line.given)
         if not is_current or (undone and has_lost_input):
             return "outdated"
         return "incomplete" if undone else "done"

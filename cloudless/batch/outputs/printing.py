@@ -1,4 +1,4 @@
-"""Prints the outputs of a batch in the order of its inputs, or with a tag before each line."""
+"""Prints the outputs of a batch in chunks, optionally in the order of its inputs or with a tag before each line."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import dataclasses
 import io
 import tempfile
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -15,6 +15,7 @@ from cloudless.batch.core import batches
 from cloudless.batch.core.batch_files import VIEW_ROOT
 from cloudless.batch.items.inputs import Input
 from cloudless.batch.model import MapResult, MapSummary, Observer
+from cloudless.host.file_errors import writing
 
 _CHUNK_BYTES: Final = 2**20
 
@@ -37,6 +38,7 @@ class Printer(Observer):
         self._keeps_order, self._tags = keeps_order, tags
         self._due: deque[int] = deque()
         self._ended: dict[int, Path | tuple[int, int]] = {}  # a file, or an offset and a size in the spill
+        self._given = 0  # the item whose output was given before its result
         self._spill = tempfile.TemporaryFile()  # noqa: SIM115
 
     def note(self, text: str) -> None:
@@ -56,15 +58,35 @@ class Printer(Observer):
         self._due = deque(sorted({*numbers, *self._ended}) if self._keeps_order else self._ended)
         self._print_due()
 
-    def result(self, result: MapResult) -> None:
-        """Passes a result on without its output, queues that output, and prints all that is due."""
-        self._inner.result(dataclasses.replace(result, stdout=b""))
-        if result.directory is not None and not result.stdout and not result.error:
-            self._ended[result.number] = result.directory / batches.STDOUT
+    def output(self, number: int, path: Path) -> None:
+        """Prints or queues an item's output of any size. The file need not outlast the call."""
+        self._given = number
+        if not self._keeps_order or self._due[0] == number:
+            self._end(number, path)
         else:
-            self._ended[result.number] = self._spill.seek(0, io.SEEK_END), self._spill.write(result.stdout)
+            self._end(number, self._spilled(self._chunks(path)))
+
+    def result(self, result: MapResult) -> None:
+        """Queues a result's output, prints all that is due, and passes the result on without its output."""
+        if result.number == self._given:
+            pass
+        elif result.directory is not None and not result.stdout and not result.error:
+            self._end(result.number, result.directory / batches.STDOUT)
+        else:
+            self._end(result.number, self._spilled([result.stdout]))
+        self._inner.result(dataclasses.replace(result, stdout=b""))
+
+    def confirm(self, question: str) -> bool | None:
+        return self._inner.confirm(question)
+
+    def _spilled(self, chunks: Iterable[bytes]) -> tuple[int, int]:
+        with writing(tempfile.gettempdir()):
+            return self._spill.seek(0, io.SEEK_END), sum(map(self._spill.write, chunks))
+
+    def _end(self, number: int, place: Path | tuple[int, int]) -> None:
+        self._ended[number] = place
         if not self._keeps_order:
-            self._due.append(result.number)
+            self._due.append(number)
         self._print_due()
 
     def close(self) -> None:

@@ -13,6 +13,7 @@ from typing import BinaryIO, Final, NamedTuple
 from cloudless.archive import tarstream
 from cloudless.batch.core import artifacts, batch_files, batches
 from cloudless.host import portable
+from cloudless.host.file_errors import writing
 
 ENTRIES_MAX: Final = 200_000
 _NOT_ON_WINDOWS: Final = re.compile(r'[\\:*?"<>|\x00-\x1f]')
@@ -62,6 +63,7 @@ def receive(archive: Iterable[bytes], directory: Path) -> Received:
                 if part.kind is tarstream.Kind.FILE:
                     directory.mkdir(exist_ok=True)
                     mode = (part.mode if part.mtime_ns is not None else 0o777 if part.mode & 0o100 else 0o666) & 0o777
+                    stack.enter_context(writing(directory))
                     file = stack.enter_context(open(path, "xb", opener=_opener(mode | 0o600)))
     if (notes := received.streams.pop(batch_files.NOTES, None)) is not None:
         received.notes = batch_files.notes_of(notes.read_bytes())

@@ -7,22 +7,23 @@ name.
 
 from __future__ import annotations
 
+import contextlib
 import os
+import re
 import shutil
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Final, Literal, NamedTuple
+from typing import Literal, NamedTuple
 from urllib.parse import quote, unquote_to_bytes
 
 from cloudless.archive import tarstream
 from cloudless.batch.core import batches
+from cloudless.batch.items.inputs import block_name
 from cloudless.batch.outputs.journal import Journal, Line
 from cloudless.batch.outputs.received import Received, set_date
 from cloudless.batch.state import STATE
-from cloudless.host import portable
-
-_SYNCS_AT_ONCE: Final = 8  # a disk serves them with one flush
+from cloudless.host import files as host_files
+from cloudless.host.file_errors import writing
 
 
 class _Line(Line, omit_defaults=True):
@@ -48,11 +49,8 @@ class Results:
     def __init__(self, root: Path) -> None:
         self.root, self.journal = root, Journal(root / STATE, _Line, about=root)
         self._results = {line.result: line for line in self.journal.lines}
-        self._syncing = ThreadPoolExecutor(_SYNCS_AT_ONCE)
 
     def close(self) -> None:
-        """Waits for pending syncs, and closes the journal."""
-        self._syncing.shutdown()
         self.journal.close()
 
     def state(self, name: str, key: str) -> Literal["missing", "done", "incomplete", "outdated", "foreign"]:
@@ -70,14 +68,31 @@ class Results:
         return self._results[name].source if name in self._results else ""
 
     def stage(self, received: Received) -> Staged:
-        return lay_out(received, self.journal.new_path())
+        with writing(self.root):
+            return lay_out(received, self.journal.new_path())
+
+    def blocks_after(self, count: int) -> list[str]:
+        """Returns the results of the blocks beyond the first `count`, which an earlier and longer input has left."""
+        blocks = (name for name, line in self._results.items() if line.files and name > block_name(count))
+        return sorted(name for name in blocks if re.fullmatch(r"block-\d{7}", name) and (self.root / name).is_dir())
+
+    def delete(self, names: Sequence[str]) -> None:
+        """Deletes results. A directory in which the user has put other files stays, with those."""
+        for name in names:
+            for file in self._results[name].files:
+                (self.root / name / _decoded(file)).unlink(missing_ok=True)
+            for directory, _, _ in os.walk(self.root / name, topdown=False):
+                with contextlib.suppress(OSError):
+                    os.rmdir(directory)
+        self._record([_Line(result=name) for name in names])
 
     def commit(self, results: Sequence[tuple[str, str, Staged]]) -> None:
         """Syncs staged results, records them, and moves them to their names. Each tuple has a name, a key and a result.
         It replaces only files that the journal knows, so check `state` first."""
         new = []
         paths = [os.path.join(staged.directory, file) for _, _, staged in results for file in staged.files]
-        list(self._syncing.map(_sync, (paths[at::_SYNCS_AT_ONCE] for at in range(min(len(paths), _SYNCS_AT_ONCE)))))
+        with writing(self.root):
+            host_files.sync_all(filter(os.path.getsize, paths))
         for name, key, staged in results:
             files = tuple(quote(os.fsencode(file)) for file in staged.files)
             line = _Line(result=name, key=key, files=files, source=staged.source)
@@ -110,13 +125,6 @@ class Results:
             os.rename(staged.directory / file, directory / file)
         self._record([line])
         shutil.rmtree(staged.directory, ignore_errors=True)
-
-
-def _sync(paths: Sequence[str]) -> None:
-    """Calls fsync on each of the files that is not empty."""
-    for path in filter(os.path.getsize, paths):
-        with open(path, "rb" if portable.POSIX else "rb+", buffering=0) as file:
-            os.fsync(file.fileno())
 
 
 def _decoded(file: str) -> str:

@@ -1,6 +1,7 @@
 """Defines the `map` command, which runs a command for each input, on all nodes."""
 
 import contextlib
+import os
 import signal
 from collections.abc import Sequence
 from pathlib import Path
@@ -11,6 +12,7 @@ import typer
 from cloudless.batch import batch, halting
 from cloudless.batch.core import batches
 from cloudless.batch.model import Existing, MapOptions, MapResult, MapSummary, Observer
+from cloudless.batch.outputs import merge_log
 from cloudless.batch.outputs.printing import Printer
 from cloudless.core.syntax import quantity
 from cloudless.ctl.app import App
@@ -21,7 +23,7 @@ from cloudless.ctl.commands.map import grammar, reading, request
 from cloudless.ctl.commands.map.display import Display
 from cloudless.ctl.output import formats
 from cloudless.ctl.terminal import signals, terminal
-from cloudless.wording import listed
+from cloudless.wording import counted, listed
 
 
 def _flag(*names: str, help: str, metavar: str | None = None, **limits: Any) -> object:
@@ -144,6 +146,7 @@ def map_(
         bool, _flag("--no-direct", help="Open no port for nodes, so that all files pass a coordinator.")
     ] = False,
     cancel: Annotated[str, _flag("--cancel", metavar="BATCH", help="End a batch that goes on in the fabric.")] = "",
+    undo: Annotated[bool, _flag("--undo", help="Revert the last --merge in this directory, within 7 days.")] = False,
     output: options.DataOutput = "table",
 ) -> int:
     """Run a command for each input, on all nodes.
@@ -188,6 +191,10 @@ def map_(
         said += "" if cancel.startswith("dask-") else "; its command collects what has finished"
         formats.print_result(app, output, {"batch": cancel, "runs": ended}, said)
         return 0
+    if undo:
+        if words:
+            raise usage("--undo takes no inputs and no command", "it reverts the last merge: cloudlessctl map --undo")
+        return _undo(app, output)
     line, policy = grammar.line_of(words, arg_files), halting.policy_of(halt)
     if policy and detach:
         raise usage("--halt and --detach exclude each other", "only a running command can halt its batch")
@@ -248,6 +255,21 @@ def map_(
     return policy.exit_status(summary) if policy else 1 if summary.failed else 0
 
 
+def _undo(app: App, output: str) -> int:
+    """Reverts the last merge, and returns 1 if a path stays."""
+    undone = merge_log.undo()
+    for path, old in sorted(undone.staying.items())[: None if output == "table" else 0]:
+        cause = (
+            f"it has changed since; the old version is {old}"
+            if old
+            else "it has changed since, or its item's old files were too large to keep"
+        )
+        app.note(f"warning: {os.path.relpath(path)} stays: {cause}")
+    said = f"reverted {counted(undone.paths, 'path')} of {counted(undone.items, 'item')}"
+    formats.print_result(app, output, undone._asdict(), said)
+    return 1 if undone.staying else 0
+
+
 def _run(
     app: App,
     asked: request.Request,
@@ -266,7 +288,7 @@ def _run(
             stack.enter_context(terminal.on_signals(display.defer_interrupt))
         stack.enter_context(signals.restoring(display.detached))
         observer: Observer = display
-        if output == "table" and (keeps_order or tags):
+        if output == "table" and (keeps_order or tags or results is None):
             show = lambda data: display.result(MapResult("", stdout=data))  # noqa: E731
             printer = Printer(display, show, results, keeps_order=keeps_order, tags=tags)
             observer = stack.enter_context(contextlib.closing(printer))

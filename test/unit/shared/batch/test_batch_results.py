@@ -3,12 +3,20 @@
 import shutil
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from cloudless.archive.tarstream import END, BadArchive, Entry, Kind, header, padding
+from cloudless.batch.core.batches import Output
+from cloudless.batch.items.inputs import inputs_of
+from cloudless.batch.model import MapSummary, Observer
+from cloudless.batch.outputs import collection
+from cloudless.batch.outputs.printing import Printer
 from cloudless.batch.outputs.received import receive
 from cloudless.batch.outputs.results import Results
+from cloudless.batch.pages import Planned
+from cloudless.batch.runs import Outcome
 from cloudless.batch.state import STATE
 from cloudless.errors import FailedPrecondition
 
@@ -96,3 +104,32 @@ def test_the_journal_of_format_1_opens_and_a_newer_one_is_refused(tmp_path):
     (tmp_path / STATE / "journal").write_text('{"format":2}\n')
     with pytest.raises(FailedPrecondition, match="newer version"):
         Results(tmp_path)
+
+
+def test_the_results_of_blocks_beyond_the_last_are_deleted_without_the_users_files(tmp_path):
+    names = [f"block-000000{number}" for number in (1, 2, 3)]
+    with closing(Results(tmp_path)) as results:
+        results.commit([(name, "k", stage(results, archive({"files/d/x": b"1"}))) for name in (*names, "other")])
+        (tmp_path / names[2] / "notes").write_bytes(b"mine")
+        assert results.blocks_after(1) == names[1:]
+        results.delete(names[1:])
+    with closing(Results(tmp_path)) as results:
+        assert (results.blocks_after(1), results.state(names[2], "k")) == ([], "missing")
+    assert (tree(tmp_path / names[2]), (tmp_path / names[1]).exists()) == ({"notes": b"mine"}, False)
+
+
+@pytest.mark.parametrize(("keeps_order", "expected"), [(False, b"2" * 9 + b"1" * 9), (True, b"1" * 9 + b"2" * 9)])
+def test_an_output_of_any_size_is_printed_and_leaves_no_directory(tmp_path, monkeypatch, keeps_order, expected):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(collection, "HELD_BYTES_MAX", 1)
+    shown, items = [], inputs_of("12")
+    with closing(Printer(Observer(), shown.append, None, keeps_order=keeps_order, tags=False)) as printer:
+        printer.planned(items, [1, 2])
+        collector = collection.Collector(
+            Mock(), None, None, MapSummary("b", 2), printer, has_image=True, absolute_path=""
+        )
+        with closing(collector):
+            for item in reversed(items):
+                collector._archive = lambda _, text=item.text: archive({"stdout": text.encode() * 9})
+                collector.succeeded([(Planned("k", item), Outcome("k", Output(), "", ""))])
+        assert (b"".join(shown), list(tmp_path.iterdir())) == (expected, [])

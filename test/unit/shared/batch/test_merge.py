@@ -17,6 +17,7 @@ from cloudless.batch.files.own_files import Own
 from cloudless.batch.files.payload import payload_of
 from cloudless.batch.items.inputs import Input
 from cloudless.batch.model import MapOptions
+from cloudless.batch.outputs import merge_log
 from cloudless.batch.outputs.merge import Merger
 from cloudless.batch.outputs.merge_journal import MergeJournal
 from cloudless.batch.outputs.received import receive
@@ -32,6 +33,7 @@ def here(tmp_path, monkeypatch):
     (tmp_path / "project").mkdir()
     monkeypatch.chdir(tmp_path / "project")
     monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     for name in ("a", "b", "mine"):
         Path(name).write_text(name)
 
@@ -176,6 +178,15 @@ def test_a_repeat_does_what_is_missing_and_edits_no_input_twice():
     Path("a").write_text("a")
     Path("b").write_text("other")
     assert states() == ["missing", "outdated", "missing"]
+
+
+def test_after_an_undo_the_same_command_runs_again():
+    with closing(Call()) as call:
+        call.merge("a", {"files/a": "edited"})
+        call.merge("b")
+    assert states() == ["done", "done", "missing"]
+    merge_log.undo()
+    assert (states(), tree()["a"]) == (["missing"] * 3, "a")
 
 
 def test_an_item_runs_again_if_its_only_result_was_printed():
