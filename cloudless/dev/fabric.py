@@ -22,6 +22,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from cloudless import contexts
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
+from cloudless.core.nodes import own_machines
 from cloudless.dev.polling import TIMEOUT_S, poll
 from cloudless.dev.processes import ProcessId, end
 from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition
@@ -55,6 +56,11 @@ class AgentPlan:
     runtimes: tuple[str, ...] = ("containerd", "process")
     settings: dict[str, str] = field(default_factory=dict)  # more flags: "owner-memory": "1Gi"
     labels: dict[str, str] = field(default_factory=dict)  # of its join token
+    own: bool | None = True  # it is the user's own machine; None: nobody has said
+
+    @property
+    def token_labels(self) -> dict[str, str]:
+        return self.labels if self.own is None else own_machines.label_for(own=self.own) | self.labels
 
 
 class Hosts(Protocol):
@@ -386,7 +392,7 @@ class LocalFabric:
             arguments = ["token", "create", "--node", plan.name, "--region", plan.region, "-o", "json"]
             if plan.zone:
                 arguments += ["--zone", plan.zone]
-            for key, value in plan.labels.items():
+            for key, value in plan.token_labels.items():
                 arguments += ["--label", f"{key}={value}"]
             _write_secret(token_file, json.loads(self.ctl(*arguments).stdout)["jwt"])
         flags = {

@@ -8,6 +8,7 @@ import typer
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
+from cloudless.core.nodes import own_machines
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
@@ -18,7 +19,7 @@ from cloudless.ctl.commands.upgrade import supply, upload
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.node.resource import exact_node
-from cloudless.ctl.terminal import terminal
+from cloudless.ctl.terminal import questions, terminal
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
 from cloudless.identity.join_line import LINUX, MACOS, WINDOWS, lines_for
 from cloudless.release.join_limits import check_reachable, limits_of
@@ -48,6 +49,13 @@ def join(
             "--dedicated", help="The machine is the fabric's own, not lent: `app grant` needs no consent there."
         ),
     ] = False,
+    own: Annotated[
+        bool | None,
+        typer.Option(
+            "--own/--no-own",
+            help="The machine is yours: see `node own`.  [default: yes with --dedicated; otherwise a terminal asks]",
+        ),
+    ] = None,
     user: Annotated[
         bool, typer.Option("--user", help="Install for the user who runs the command, even if that user has sudo.")
     ] = False,
@@ -82,7 +90,7 @@ def join(
     \b
     cloudlessctl join
     cloudlessctl join pi-1 --arch arm64 --zone garage
-    cloudlessctl join desk | ssh desk sh
+    cloudlessctl join desk --own | ssh desk sh
 
     The command's secret and the token pass through pipes, so no process listing shows them. The command starts with
     a space, which keeps it out of most shell histories (HISTCONTROL=ignorespace, HIST_IGNORE_SPACE).
@@ -96,6 +104,10 @@ def join(
     if user and system in _PLACES:
         raise usage("--user works only for Linux: a Mac or a PC runs the agent in a guest", "leave out --user")
     request = request_for(node or "*", region=region, zone=zone, labels=labels, ttl=ttl, uses=1)
+    if own is None and own_machines.OWN_LABEL not in request.labels:
+        own = dedicated or _ask_if_own(app)
+    if own is not None:
+        request.labels.update(own_machines.label_for(own=own))
     if not archive:
         asked = arch or _USUAL_ARCHITECTURE.get(system or LINUX)
         _supply_release(app, asked or this_architecture(), is_required=asked is not None)
@@ -121,6 +133,13 @@ def join(
     for other, place in _PLACES.items():
         if other in lines and not system:
             app.note(f"\n# or {place}:\n{lines[other]}")
+
+
+def _ask_if_own(app: App) -> bool | None:
+    """Returns the user's answer, or None without a terminal. In a pipe, ssh may be asking for a password."""
+    if not (sys.stdin.isatty() and sys.stdout.isatty()):
+        return None
+    return questions.agrees(app, f"{own_machines.question('the new node')} Type yes or no.")
 
 
 def _warn_if_taken(app: App, node: str, *, is_new_device: bool) -> None:

@@ -12,6 +12,7 @@ import typer
 
 from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, spec_pb2, types_pb2
+from cloudless.core.nodes import own_machines
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, label_changes, usage
 from cloudless.ctl.cli import options
@@ -181,6 +182,27 @@ def label(
     app.print(f"node/{view.node.id} labelled")
 
 
+@command("own")
+def own(
+    app: App,
+    *,
+    names: _Names,
+    no: Annotated[bool, typer.Option("--no", help="The machines are someone else's.")] = False,
+) -> None:
+    """Mark nodes as your own machines.
+
+    While you run a batch, your own machines may read any of your files, and get your exported variables. By default,
+    only they run Dask's workers. The answer is the label cloudless.dev/own, and holds for all users of the fabric.
+
+    \b
+    cloudlessctl node own desk pi-1
+    cloudlessctl node own friends-laptop --no
+    """
+    for name in names:
+        view = update(app, name, set_labels=own_machines.label_for(own=not no))
+        app.print(f"node/{view.node.id} is {'not ' if no else ''}your own")
+
+
 @command("taint")
 def taint(
     app: App,
@@ -295,5 +317,5 @@ def _remove(app: App, name: str, consent: control_pb2.RemoveNodeRequest) -> _Rem
     return _Removal(name, volumes, None, chunks)
 
 
-node.add(list_, describe, approve, accept_node, cordon, uncordon, drain, label, taint, remove)
+node.add(list_, describe, approve, accept_node, cordon, uncordon, drain, label, own, taint, remove)
 node.add_lazy("token", "token:token")

@@ -135,7 +135,8 @@ def phone(
         home, uid = Path(directory), next(_USERS)
         token = home / "join.token"
         token.touch(mode=0o600)
-        token.write_text(json.loads(fabric.ctl("token", "create", "--node", name, "-o", "json").stdout)["jwt"])
+        made = fabric.ctl("token", "create", "--node", name, "--label", "cloudless.dev/own=true", "-o", "json")
+        token.write_text(json.loads(made.stdout)["jwt"])
         for each in (home, token):
             os.chown(each, uid, uid)
         flags = {

@@ -131,7 +131,7 @@ class RootlessNode:
         fabric, plan = self.fabric, self.plan
         if not self._token.exists():
             options = ["--node", plan.name, "--region", plan.region, *(["--zone", plan.zone] if plan.zone else [])]
-            options += [f"--label={key}={value}" for key, value in plan.labels.items()]
+            options += [f"--label={key}={value}" for key, value in plan.token_labels.items()]
             self.user.write(
                 self._token, json.loads(fabric.ctl("token", "create", *options, "-o", "json").stdout)["jwt"]
             )

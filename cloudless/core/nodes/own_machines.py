@@ -30,3 +30,7 @@ def is_answered(node: Labelled) -> bool:
 
 def label_for(*, own: bool) -> dict[str, str]:
     return {OWN_LABEL: "true" if own else "false"}
+
+
+def question(machine: str) -> str:
+    return f"Is {machine} your own machine? If so, it may read any of your files and variables while you run a batch."

@@ -147,6 +147,7 @@ def start(
     changes_settings = bool(plan.coordinator.write_script() or plan.agent.write_script())
     _start_coordinator(app, computer, target, plan, wanted, restart=release is not None)
     _start_node(app, computer, target, wanted, restart=release is not None or changes_settings)
+    roles.mark_own(app, wanted.name)
     if recovery:
         recovery.restore_data(app, takes_over=takes_over)
     result = {"context": app.context.name, "node": wanted.name} | _report(app, computer, target, plan, wanted.name)

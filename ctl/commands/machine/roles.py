@@ -15,6 +15,7 @@ from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2
 from cloudless.backups.control_plane.recovery_key import RecoveryKey
 from cloudless.backups.control_plane.remote import Destination
+from cloudless.core.nodes import own_machines
 from cloudless.core.rules.validation import validate_name
 from cloudless.core.storage.bucket_access import GATEWAY_LABEL
 from cloudless.ctl.app import App
@@ -254,6 +255,14 @@ def add_node(app: App, target: Installation, options: NodeOptions) -> None:
         made = token.make(app, options.name, **place, ttl=f"{_TOKEN_TTL_MS}ms", uses=1)
         target.install("agent", *flags, token=made.jwt)
     node_ready(app, options.name, timeout_ms=_READY_MS)
+    if options.dedicated:
+        mark_own(app, options.name)
+
+
+def mark_own(app: App, name: str) -> None:
+    """Marks the node as the user's own machine, unless an admin has answered that already."""
+    if not own_machines.is_answered(exact_node(app, name).node):
+        rpc.UpdateNode(app.client, control_pb2.UpdateNodeRequest(id=name, set_labels=own_machines.label_for(own=True)))
 
 
 def coordinator_of(machine: Survey) -> str:

@@ -43,6 +43,7 @@ def describe(app: App, view: control_pb2.NodeView) -> Iterator[str]:
     yield pair("Reliability", device_words.reliability(item, now_ms))
     yield pair("Usually online", device_words.presence(item))
     yield pair("Region, zone", f"{item.region or '-'}, {item.zone or '-'}")
+    yield pair("Own machine", device_words.own_word(item) or f"not stated; see `cloudlessctl node own {item.id}`")
     yield pair("Labels", labels(item.labels))
     taints = [f"{taint.key}={taint.value}:{field_word(taint, 'effect')}" for taint in item.taints]
     yield pair("Taints", ", ".join(taints) or "none")

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
 from cloudless.core import batch
+from cloudless.core.nodes import own_machines
 from cloudless.core.oldest_release import is_outdated
 from cloudless.core.syntax.hours import DAYS
 from cloudless.ctl.output.formats import field_word
@@ -23,6 +24,13 @@ Pairs = Iterator[tuple[str, str]]
 def accepts(device: types_pb2.DeviceInfo) -> bool:
     """Returns whether the node's owner accepts work now; True if the agent reports no terms."""
     return not device.HasField("owner") or bool(device.owner.accepting)
+
+
+def own_word(node: types_pb2.Node) -> str:
+    """Returns whether the node is one's own machine, or "" if no admin has answered."""
+    if not own_machines.is_answered(node):
+        return ""
+    return "yes" if own_machines.is_own(node) else "no"
 
 
 def node_status(node: types_pb2.Node) -> str:

@@ -74,6 +74,7 @@ NODE: Final = Resource(
         Column("MEMORY", lambda v, _: _reserved(v, "memory_bytes", rough_bytes)),
         Column("REPLICAS", lambda v, _: str(v.replicas)),
         Column("AGE", lambda v, at: age(v.node.enrolled_at_ms, at.now_ms)),
+        Column("OWN", lambda v, _: device.own_word(v.node)),
         Column("RELIABILITY", lambda v, _: _reliability(v), wide=True),
         Column("REGION", lambda v, _: v.node.region, wide=True),
         Column("ARCH", lambda v, _: v.node.device.arch, wide=True),

@@ -54,9 +54,9 @@ def lines(text: str) -> str:
 def test_get_nodes(ctl: Ctl, fabric: Control) -> None:
     assert ctl("cordon", "n2").code == 0
     assert ctl("get", "nodes").out == lines("""
-        NAME   STATUS           CLASS    ZONE   CPU     MEMORY     REPLICAS   AGE
-        n1     Ready            server   a      50m/4   64Mi/8Gi   1          1h
-        n2     Ready,Cordoned   server   b      50m/4   64Mi/8Gi   1          1h
+        NAME   STATUS           CLASS    ZONE   CPU     MEMORY     REPLICAS   AGE   OWN
+        n1     Ready            server   a      50m/4   64Mi/8Gi   1          1h    -
+        n2     Ready,Cordoned   server   b      50m/4   64Mi/8Gi   1          1h    -
     """)
 
 

@@ -192,7 +192,19 @@ def test_a_terminal_shows_a_command_for_each_system_and_a_pipe_gets_one(ctl: Ctl
     assert shown["command"].endswith("@('--name=air','--dedicated')}")
     assert "+md&&" in shown["commands"]["macos"]
     monkeypatch.setattr(join, "sys", Mock())  # whose standard output is a terminal
-    assert re.search(r"on a Mac, in Terminal:\n .*\+m&&.*\n\n.*in PowerShell:\n &\{.*\}\n$", ctl("join").err)
+    shown = ctl("join", "--own").err
+    assert re.search(r"on a Mac, in Terminal:\n .*\+m&&.*\n\n.*in PowerShell:\n &\{.*\}\n$", shown)
+
+
+def test_the_token_says_whether_the_machine_is_ones_own(ctl: Ctl, laptop, monkeypatch) -> None:
+    def answer(*flags: str) -> str | None:
+        return json.loads(ctl("join", *flags, "-o", "json").out)["token"].get("labels", {}).get("cloudless.dev/own")
+
+    assert [answer(), answer("--own"), answer("--no-own")] == [None, "true", "false"]
+    assert [answer("--dedicated"), answer("--dedicated", "--no-own")] == ["true", "false"]
+    monkeypatch.setattr(join, "sys", Mock())  # a terminal
+    monkeypatch.setattr(join.questions, "agrees", Mock(side_effect=[True, False]))
+    assert [answer(), answer(), answer("--own")] == ["true", "false", "true"]
 
 
 def test_a_mac_gets_an_arm64_release_and_cannot_join_with_an_archive(ctl: Ctl, laptop) -> None:
