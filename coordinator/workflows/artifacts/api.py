@@ -54,6 +54,7 @@ class Artifacts:
             ArtifactFiles.of(backend.config),
             backend.peers,
             backend.clock,
+            name=backend.config.id,
             heir=lambda: backend.move.heir(backend.store.status()),
             is_inheriting=lambda: move.pending_successor(backend.store.status()) == backend.config.id,
         )

@@ -11,7 +11,7 @@ from cloudless.api.v1 import artifact_pb2 as pb
 from cloudless.batch.core import artifacts
 from cloudless.coordinator.workflows.artifacts.board import Board
 from cloudless.coordinator.workflows.artifacts.files import ArtifactFiles
-from cloudless.errors import CloudlessError, InvalidArgument, NotFound, Unavailable
+from cloudless.errors import CloudlessError, InvalidArgument, NotFound, ResourceExhausted, Unavailable
 
 _PEER_S: Final = 10.0
 _OFFER_S: Final = 1.0
@@ -28,7 +28,8 @@ class Peers(Protocol):
 
 class Copies:
     """Reads and writes the parts of artifacts across coordinators. `heir` returns the coordinator that is about to
-    replace this one, if any. `is_inheriting` returns whether this one is a successor that may still lack parts."""
+    replace this one, if any. `is_inheriting` returns whether this one is a successor that may still lack parts.
+    `name` is this coordinator's, for errors."""
 
     def __init__(
         self,
@@ -36,10 +37,11 @@ class Copies:
         peers: Peers,
         clock: Clock,
         *,
+        name: str = "",
         heir: Callable[[], str] = lambda: "",
         is_inheriting: Callable[[], bool] = lambda: False,
     ) -> None:
-        self._files, self._peers, self._clock = files, peers, clock
+        self._files, self._peers, self._clock, self._name = files, peers, clock, name
         self._heir, self._is_inheriting = heir, is_inheriting
         self._avoided_until_ms: dict[str, int] = {}
         self.board = Board(clock)
@@ -67,21 +69,34 @@ class Copies:
         return b""
 
     async def put(self, scope: str, put: pb.PutArtifactRequest, *, is_input: bool) -> None:
-        """Stores a part here and on one peer. It succeeds with one copy if no peer takes another, unless this
-        coordinator is about to leave."""
+        """Stores a part here and on one peer, or on two peers if this disk is too full. It succeeds with one copy if no
+        peer takes another, unless this coordinator is about to leave."""
         request = pb.UseLocalArtifactRequest(scope=scope, put=put)
-        await self.locally(request, is_input=is_input)
+        full: dict[str, ResourceExhausted] = {}
+        try:
+            await self.locally(request, is_input=is_input)
+        except ResourceExhausted as error:
+            full[self._name] = error
+        copies = 0 if full else 1
         if heir := self._heir():  # asked after the write, so that the move's last pass finds every earlier part
             try:
                 await self._ask(heir, request)
             except CloudlessError as error:
                 raise Unavailable(f"the coordinator is moving: {error.message}", reason="ArtifactUnreachable") from None
             return
-        for peer in self._in_order(put.name):
-            if not self._is_avoided(peer):
-                with contextlib.suppress(CloudlessError):
-                    await self._ask(peer, request)
-                    return
+        for peer in sorted(self._in_order(put.name), key=self._is_avoided):
+            if copies == 2 or (copies and self._is_avoided(peer)):
+                break
+            try:
+                await self._ask(peer, request)
+                copies += 1
+            except ResourceExhausted as error:
+                full[peer] = error
+            except CloudlessError:
+                continue
+        if not copies:
+            what = "; ".join(f"{name}: {error.message}" for name, error in full.items())
+            raise ResourceExhausted(what, reason=artifacts.NO_ROOM, remedy=full[self._name].remedy)
 
     async def get(self, scope: str, get: pb.GetArtifactRequest) -> bytes:
         """Reads a part from this coordinator or a peer. Raises NotFound, or Unavailable if two coordinators that might
@@ -128,6 +143,6 @@ class Copies:
         try:
             return await self._peers.use_artifact(peer, request, timeout_s=_PEER_S)
         except CloudlessError as error:
-            if not isinstance(error, NotFound):
+            if not isinstance(error, NotFound | ResourceExhausted):  # these delay nothing
                 self._avoided_until_ms[peer] = self._clock.monotonic_ms() + _AVOID_MS
             raise

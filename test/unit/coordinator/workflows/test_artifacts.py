@@ -33,7 +33,7 @@ class Cluster:
     def _member(self, name):
         (self.root / name).mkdir()
         peers = SimpleNamespace(ids=lambda: sorted(self.members.keys() - {name}), use_artifact=self._use)
-        return Copies(ArtifactFiles(self.root / name / "artifacts"), peers, SystemClock())
+        return Copies(ArtifactFiles(self.root / name / "artifacts"), peers, SystemClock(), name=name)
 
     async def _use(self, name, request, *, timeout_s):
         if name in self.down:
@@ -67,6 +67,19 @@ async def test_a_damaged_copy_is_passed_over_and_a_deletion_reaches_all(tmp_path
     assert cluster.parts() == []
     with pytest.raises(NotFound):
         await first.get(SCOPE, GET)
+
+
+async def test_a_full_coordinator_stores_on_two_others_and_each_full_one_is_named(tmp_path, monkeypatch):
+    cluster, full = Cluster(tmp_path), {"c1"}
+    usage = lambda path: SimpleNamespace(total=100e9, free=1e9 if path.name in full else 50e9)  # noqa: E731
+    monkeypatch.setattr(shutil, "disk_usage", usage)
+    await cluster.members["c1"].put(SCOPE, PUT, is_input=True)
+    assert [part.relative_to(tmp_path).parts[0] for part in cluster.parts()] == ["c2", "c3"]
+    assert await cluster.members["c1"].get(SCOPE, GET) == b"12"
+    full.add("c2")
+    cluster.down.add("c3")
+    with pytest.raises(ResourceExhausted, match=r"c1: .* 1.0 GB free.*; c2: "):
+        await cluster.members["c1"].put(SCOPE, PUT, is_input=True)
 
 
 def test_inputs_stop_before_results_and_both_leave_the_log_its_reserve(tmp_path, monkeypatch):
