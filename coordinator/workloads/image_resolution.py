@@ -10,12 +10,14 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from cloudless.api.v1 import session_pb2 as pb
+from cloudless.coordinator.access.core.policy.images import image_name
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.fsm.apply.imports import ImportedImage
 from cloudless.coordinator.rpc.services.channels import frames
 from cloudless.coordinator.workloads.core.assignments import may_have_secrets
 from cloudless.coordinator.workloads.core.image_nodes import nodes_needing, resolvers
-from cloudless.core.rules.image import is_digest, pinnable_tags
-from cloudless.core.spec import WorkloadSpec
+from cloudless.core.rules.image import is_digest, pinnable_tags, pull_policy
+from cloudless.core.spec import ImagePullPolicy, WorkloadSpec, all_containers
 from cloudless.errors import CloudlessError, Unavailable
 from cloudless.workflow.engine.model import builtin
 
@@ -88,6 +90,28 @@ async def resolve_images(
     except TimeoutError:
         pass
     return digests, problems
+
+
+async def current_images(backend: Backend, namespace: str, specs: Collection[WorkloadSpec]) -> dict[str, str]:
+    """Returns, by tag, the digest that a new replica would run, or for an imported image those of its configurations.
+    It lacks the tags that no node resolves in time."""
+    always = {
+        container.image
+        for spec in specs
+        for container in all_containers(spec)
+        if pull_policy(container) is ImagePullPolicy.ALWAYS
+    }
+    tags = {tag for spec in specs for tag in pinnable_tags(spec)}
+    (newest, _), (cached, _) = await asyncio.gather(
+        resolve_images(backend, namespace, specs, fresh=True, only=always, timeout_s=_REGISTRY_S),
+        resolve_images(backend, namespace, specs, fresh=False, only=tags - always),
+    )
+    imported = {
+        tag: " ".join(digest for platform in image.platforms for digest in platform.configs)
+        for tag in tags
+        if (image := backend.state.table(ImportedImage).get(("", str(image_name(tag)))))
+    }
+    return cached | imported | newest
 
 
 async def _resolve(backend: Backend, namespace: str, spec: WorkloadSpec, tag: str, *, fresh: bool) -> str:

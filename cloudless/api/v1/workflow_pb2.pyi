@@ -623,28 +623,39 @@ class Workflow(_message.Message):
     def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[WorkflowSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., generation: _Optional[int] = ..., version: _Optional[int] = ..., paused: _Optional[bool] = ..., source: _Optional[_Union[_workflow_source_pb2.WorkflowSource, _Mapping]] = ...) -> None: ...
 
 class PutWorkflowRequest(_message.Message):
-    __slots__ = ("metadata", "spec", "expected_revision", "dry_run", "take_over")
+    __slots__ = ("metadata", "spec", "expected_revision", "dry_run", "resolve_images", "take_over")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    RESOLVE_IMAGES_FIELD_NUMBER: _ClassVar[int]
     TAKE_OVER_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: WorkflowSpec
     expected_revision: int
     dry_run: bool
+    resolve_images: bool
     take_over: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[WorkflowSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: _Optional[bool] = ..., take_over: _Optional[bool] = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[WorkflowSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: _Optional[bool] = ..., resolve_images: _Optional[bool] = ..., take_over: _Optional[bool] = ...) -> None: ...
 
 class PutWorkflowResponse(_message.Message):
-    __slots__ = ("workflow", "changed", "warnings")
+    __slots__ = ("workflow", "changed", "warnings", "images")
+    class ImagesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    IMAGES_FIELD_NUMBER: _ClassVar[int]
     workflow: Workflow
     changed: str
     warnings: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, workflow: _Optional[_Union[Workflow, _Mapping]] = ..., changed: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+    images: _containers.ScalarMap[str, str]
+    def __init__(self, workflow: _Optional[_Union[Workflow, _Mapping]] = ..., changed: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., images: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class GetWorkflowRequest(_message.Message):
     __slots__ = ("namespace", "name")

@@ -6,7 +6,7 @@ from typing import Any, Final
 from google.protobuf.message import Message
 
 from cloudless.api.v1 import workflow_pb2 as pb
-from cloudless.api.v1.convert import encode
+from cloudless.api.v1.convert import encode, from_proto
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default, view
 from cloudless.coordinator.rpc.backend import Backend
@@ -20,8 +20,10 @@ from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.starts import version_in
 from cloudless.coordinator.workflows.sources.status import Sources
 from cloudless.coordinator.workflows.triggers.schedules import stored_state
+from cloudless.coordinator.workloads.image_resolution import current_images
 from cloudless.core.replacing import replace
 from cloudless.errors import InvalidArgument, NotFound
+from cloudless.resources.workflow.model import WorkflowSpec
 
 _VERSIONS_PER_PAGE: Final = 500
 _NEWEST: Final = 2**63 - 1
@@ -49,6 +51,9 @@ class Workflows(KindHandlers[StoredWorkflow, bytes]):
         result, state = await self._backend.write_or_dry_run(put, dry_run=request.dry_run)
         response: pb.PutWorkflowResponse = await self.put_response(put.metadata, put.spec, result, state)
         response.warnings.extend(warnings)
+        if isinstance(request, pb.PutWorkflowRequest) and request.resolve_images:
+            jobs = [step.job for step in from_proto(request.spec, WorkflowSpec).steps if step.job]
+            response.images.update(await current_images(self._backend, put.metadata.namespace, jobs))
         return response
 
     def renderer(self, state: State) -> Callable[[StoredWorkflow], Message]:
