@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import array
+import bisect
 import contextlib
 import itertools
 import math
@@ -9,7 +11,7 @@ import mmap
 import re
 import shutil
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
@@ -19,17 +21,23 @@ from cloudless.errors import InvalidArgument
 HEADER_BYTES_MAX: Final = 2**20
 _READ_BYTES: Final = 2**20
 _SIZE: Final = re.compile(r"(\d{1,15}(?:\.\d+)?)(?:([kmgtKMGT])(i?))?")
+# A quoted cell of CSV, with any usual separator. Other quotes, as in prose and JSON, do not fit its edges.
+_CELL: Final = rb'(?<![^,;|\t\n\xbf])"(?:[^"%s]++|"")*+"(?![^,;|\t\r\n])'
+_NEXT_CELL_OF_SEVERAL_LINES: Final = re.compile(
+    rb'(?:[^"]++|%s|(?!%s)")*+(%s)' % (_CELL % rb"\n", _CELL % b"", _CELL % b"")
+)
 
 
 class Splitting(NamedTuple):
     """Describes blocks of `records` records, or else about `block_bytes`, cut between `record_end` and
-    `record_start`."""
+    `record_start`. With `reads_quotes`, a line end in a quoted cell ends no record."""
 
     block_bytes: int = 2**20
     records: int = 0
     header_lines: int = 0
     record_end: bytes = b"\n"
     record_start: bytes = b""
+    reads_quotes: bool = False
 
 
 def parse_size(text: str) -> int:
@@ -61,12 +69,13 @@ def blocks_of(path: Path, splitting: Splitting) -> list[Block]:
     if not path.stat().st_size:
         return []
     with path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as data:
-        header = b""
-        for _ in range(splitting.header_lines):
-            if len(header := header + file.readline(HEADER_BYTES_MAX + 1)) > HEADER_BYTES_MAX:
-                what = f"the header has more than {HEADER_BYTES_MAX // 2**20} MiB"
-                raise InvalidArgument(what, reason="BadInput", remedy="check that its lines end with a newline")
-        cuts = (_cuts_by_records if splitting.records else _cuts_by_bytes)(data, len(header), splitting)
+        cells = _quoted_cells(data) if splitting.reads_quotes else ()
+        line_ends = _cuts_by_records(data, 0, Splitting(records=splitting.header_lines), cells)
+        if (start := next(line_ends, len(data)) if splitting.header_lines else 0) > HEADER_BYTES_MAX:
+            what = f"the header has more than {HEADER_BYTES_MAX // 2**20} MiB"
+            raise InvalidArgument(what, reason="BadInput", remedy="check that its lines end with a newline")
+        header = data[:start]
+        cuts = (_cuts_by_records if splitting.records else _cuts_by_bytes)(data, start, splitting, cells)
         edges = [len(header), *itertools.islice(cuts, ITEMS_MAX + 1), len(data)]
     found = [Block(path, start, end - start, header) for start, end in itertools.pairwise(edges) if end > start]
     if len(found) > ITEMS_MAX:
@@ -76,25 +85,40 @@ def blocks_of(path: Path, splitting: Splitting) -> list[Block]:
     return found
 
 
-def _cuts_by_records(data: mmap.mmap, start: int, splitting: Splitting) -> Iterator[int]:
+def _quoted_cells(data: mmap.mmap) -> Sequence[int]:
+    """Returns the start and the end of each quoted cell that has a line end, in turn."""
+    edges, at = array.array("q"), data.find(b'"')
+    while at >= 0 and (found := _NEXT_CELL_OF_SEVERAL_LINES.match(data, at)):
+        edges.extend(found.span(1))
+        at = found.end()
+    return edges
+
+
+def _cuts_by_records(data: mmap.mmap, start: int, splitting: Splitting, cells: Sequence[int]) -> Iterator[int]:
     """Yields the offset after every group of `splitting.records` records."""
     boundary = splitting.record_end + splitting.record_start
     for count in itertools.count(1):
-        if (start := data.find(boundary, start + (not splitting.record_end))) < 0:
+        start = data.find(boundary, start + (not splitting.record_end))
+        while (edge := bisect.bisect(cells, start)) % 2:
+            start = data.find(boundary, cells[edge])
+        if start < 0:
             return
         start += len(splitting.record_end)
         if count % splitting.records == 0:
             yield start
 
 
-def _cuts_by_bytes(data: mmap.mmap, start: int, splitting: Splitting) -> Iterator[int]:
+def _cuts_by_bytes(data: mmap.mmap, start: int, splitting: Splitting, cells: Sequence[int]) -> Iterator[int]:
     """Yields the offsets at which GNU parallel cuts: it fills its buffer to a multiple of the size, cuts at the last
     boundary, and enlarges the size whenever it finds none."""
     boundary, size, end = splitting.record_end + splitting.record_start, splitting.block_bytes, start
     if start:  # it has read the header in whole blocks
         end = math.ceil(start / size) * size
     while (end := end + size - (end - start) % size) <= len(data):
-        if (at := data.rfind(boundary, start, end)) >= 0 and at + len(splitting.record_end) > start:
+        at = data.rfind(boundary, start, end)
+        while (edge := bisect.bisect(cells, at)) % 2:
+            at = data.rfind(boundary, start, cells[edge - 1])
+        if at >= 0 and at + len(splitting.record_end) > start:
             yield (start := at + len(splitting.record_end))
         else:
             size = math.ceil(size * 1.3 + 1)

@@ -56,6 +56,10 @@ class Values(NamedTuple):
     rows: tuple[tuple[str, ...], ...]
 
 
+class SlashedPath(type(Path())):  # type: ignore[misc]
+    """A directory that was named with a final slash, which `{}` keeps, as in a loop over `*/`."""
+
+
 Given: TypeAlias = str | Path | BucketObject | Values | Block
 """What a caller passes for one item."""
 
@@ -64,11 +68,14 @@ def _refused(message: str, remedy: str = "") -> InvalidArgument:
     return InvalidArgument(message, reason="BadInput", remedy=remedy)
 
 
-def lines_of(data: bytes, *, null: bool = False, keeps_empty: bool = False) -> list[str]:
-    """Splits a list of inputs into lines, without empty ones (with `keeps_empty`, only without those at the end).
-    Raises InvalidArgument."""
+def lines_of(data: bytes, *, null: bool = False) -> list[str]:
+    """Splits a list of inputs into lines, without the blank ones at its end. A carriage return alone ends a line only
+    in a list without line feeds. Raises InvalidArgument."""
     if len(data) > LIST_BYTES_MAX:
         raise _refused(f"the list of inputs has more than {LIST_BYTES_MAX // 2**20} MiB", "split it")
+    if (count := data.count(b"\0" if null else b"\n" if b"\n" in data else b"\r")) > ITEMS_MAX + 1:  # with a header
+        what = f"the list has {count:,} lines, and a batch has at most {ITEMS_MAX:,} inputs"
+        raise _refused(what, "split it, or give items blocks of it with --pipe")
     try:
         text = saved_text.decode(data)
     except UnicodeDecodeError as error:
@@ -76,9 +83,13 @@ def lines_of(data: bytes, *, null: bool = False, keeps_empty: bool = False) -> l
         raise _refused(f"line {line} of the inputs is not UTF-8", "convert them, such as with iconv") from None
     if "\0" in text and not null:
         raise _refused("the inputs contain NUL characters", "use --null for those of find -print0; convert UTF-16")
-    lines = text.split("\0") if null else re.split(r"\r\n|\r|\n", text.replace("\n\ufeff", "\n"))
-    filled = [at for at, line in enumerate(lines) if (line if null else line.strip())]
-    return lines[: filled[-1] + 1] if keeps_empty and filled else [lines[at] for at in filled]
+    if null:
+        lines = text.split("\0")
+    else:
+        lines = re.split(r"\r{0,2}\n" if "\n" in text else "\r", text.replace("\n\ufeff", "\n"))
+    while lines and not (lines[-1] if null else lines[-1].strip()):
+        lines.pop()
+    return lines
 
 
 def relative_path(path: str | Path) -> str:
@@ -103,18 +114,15 @@ def _shortened(name: str) -> str:
 
 
 def check_file(path: Path) -> None:
-    """Raises InvalidArgument unless it is a regular file."""
+    """Raises InvalidArgument unless it is a regular file or a directory."""
     try:
         mode = path.stat().st_mode
     except (OSError, ValueError) as error:
         is_pattern = any(character in str(path) for character in "*?[")
         remedy = "no file matches that pattern" if is_pattern else "plain text goes on stdin, without --files"
         raise _refused(f"cannot read {path}: {getattr(error, 'strerror', error)}", remedy) from None
-    if not stat.S_ISREG(mode):
-        raise _refused(
-            f"{path} is not a regular file",
-            f"name the files in it, as in {path}/*, or put it after :::" if stat.S_ISDIR(mode) else "",
-        )
+    if not (stat.S_ISREG(mode) or stat.S_ISDIR(mode)):
+        raise _refused(f"{path} is neither a regular file nor a directory")
 
 
 def _check_text(text: str, number: int) -> None:
@@ -163,6 +171,9 @@ def _input_of(given: Given, number: int) -> Input:
     shown = f"./{text}" if text.startswith("-") else text  # or the command would take it for a flag
     if isinstance(given, Path):
         check_file(given)
+        if given.is_dir():
+            slash = "/" if isinstance(given, SlashedPath) else ""
+            return Input(shown + slash, _shortened(_escaped(text)), number, path=Path(given))
         return Input(shown, text, number, path=given)
     if not {"", ".", ".."}.isdisjoint(text.split("/")):
         raise _refused(f"the key {text[:200]!r} is not a relative path", "choose a prefix without it")
@@ -170,8 +181,8 @@ def _input_of(given: Given, number: int) -> Input:
 
 
 def inputs_of(given: Iterable[Given]) -> list[Input]:
-    """Converts what a caller gave into numbered inputs with unique names. A `Path` is a file, and a `str` plain text. A
-    file that is named twice counts once. Raises InvalidArgument."""
+    """Converts what a caller gave into numbered inputs with unique names. A `Path` is a file or a directory, and a
+    `str` plain text. A file that is named twice counts once. Raises InvalidArgument."""
     found: list[Input] = []
     taken: dict[str, int] = {}
     files: set[str] = set()
@@ -185,4 +196,5 @@ def inputs_of(given: Iterable[Given]) -> list[Input]:
             raise _refused(f"a batch has at most {ITEMS_MAX:,} inputs", "split it")
         count = taken[item.name.casefold()] = taken.get(item.name.casefold(), 0) + 1
         found.append(item._replace(name=f"{item.name}~{count}") if count > 1 else item)
-    return found
+    parents = {item.name.partition("/")[0] for item in found if "/" in item.name}  # no result may lie in another
+    return [item._replace(name=f"{item.name}%2F") if item.path and item.name in parents else item for item in found]

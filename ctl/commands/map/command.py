@@ -23,7 +23,7 @@ from cloudless.ctl.commands.map import grammar, reading, request
 from cloudless.ctl.commands.map.display import Display
 from cloudless.ctl.output import formats
 from cloudless.ctl.terminal import signals, terminal
-from cloudless.wording import counted, listed
+from cloudless.wording import counted
 
 
 def _flag(*names: str, help: str, metavar: str | None = None, **limits: Any) -> object:
@@ -56,7 +56,7 @@ def map_(
     ] = (),
     link: Annotated[bool, _flag("--link", "--xapply", help="Pair the sources, instead of combining them.")] = False,
     colsep: Annotated[
-        str, _flag("-C", "--colsep", metavar="REGEX", help="Split each input into the values {1}, {2} and so on.")
+        str, _flag("-C", "--colsep", metavar="REGEX", help="Split inputs into {1}, {2}...; one character reads CSV.")
     ] = "",
     header: Annotated[
         str, _flag("--header", metavar=":", help="The first input names the columns; --pipe repeats that line.")
@@ -77,14 +77,18 @@ def map_(
     recend: Annotated[
         str | None, _flag("--recend", metavar="TEXT", help="End of a record, for --pipe.  [default: a newline]")
     ] = None,
+    literal: Annotated[
+        tuple[str, ...], _flag("--literal", metavar="TEXT", help="A part of the command that is text, such as {print}.")
+    ] = (),
     keep_order: Annotated[bool, _flag("-k", "--keep-order", help="Print outputs in the order of the inputs.")] = False,
     tag: Annotated[bool, _flag("--tag", help="Print the input and a tab before each line of output.")] = False,
     halt: Annotated[
-        str, _flag("--halt", metavar="WHEN", help="End early, as with now,fail=1, soon,fail=20% or now,success=1.")
+        str, _flag("--halt", metavar="WHEN", help="When to end early: now,fail=1, soon,fail=20%, never...")
     ] = "",
     dry_run: Annotated[bool, _flag("--dry-run", "--dryrun", help="Print each item's command, and run none.")] = False,
     include: Annotated[
-        tuple[str, ...], _flag("--include", metavar="PATH", help="Another file or directory for every item.")
+        tuple[str, ...],
+        _flag("--include", metavar="PATH", help="Send a path ahead, also to machines that are not your own."),
     ] = (),
     exclude: Annotated[
         tuple[str, ...], _flag("--exclude", metavar="PATH", help="Hide a file or directory from items.")
@@ -151,9 +155,10 @@ def map_(
 ) -> int:
     """Run a command for each input, on all nodes.
 
-    Inputs are files, the objects below a bucket's prefix, or the lines of stdin. Files that the command names go along,
-    and so do a Python script's modules and packages. --with adds programs. Outputs are printed. With --merge, the files
-    that items write land where the command wrote them; --results keeps a directory for each input instead.
+    Inputs are files, directories, the objects below a bucket's prefix, or the lines of stdin. An item sees your whole
+    directory, and a file travels when it is opened. --include grants files to machines that are not your own, and sends
+    them ahead. Outputs are printed. With --merge, the files that items write land where the command wrote them, and
+    --undo reverts that; --results keeps a directory for each input instead.
 
     \b
     cloudlessctl map *.wav --with ffmpeg --merge -- ffmpeg -i {} {.}.mp3
@@ -165,8 +170,7 @@ def map_(
     {.}   without extension    {/.}  without both           {#}   its number    {%}  its slot
 
     As in GNU parallel, values follow ::: and files with values follow ::::. Each combination is an item, and :::+ pairs
-    a source with the one before. {1} is an item's first value, {2/.} a part of its second, and {-1} its last. A value
-    that names a file brings it along.
+    a source with the one before. {1} is an item's first value, {2/.} a part of its second, and {-1} its last.
 
     \b
     cloudlessctl map --tag -- python train.py --rate {1} --seed {2} ::: 0.1 0.01 ::: 1 2 3
@@ -182,8 +186,8 @@ def map_(
     Exactly one result counts. Use --at-most-once if a second start would do harm.
 
     Nodes fetch files from this machine as they need them, and keep them for the next batch. Ctrl-C sends the rest and
-    detaches, and the batch goes on. The same command again does only what is missing. The exit status is 1 if an item
-    failed; with --halt, it is that of GNU parallel.
+    detaches, and the batch goes on. The same command again does only what is missing. If the first 10 items fail alike,
+    the batch stops. The exit status is 1 if an item failed; with --halt, it is that of GNU parallel.
     """
     if cancel:
         ended = batch.cancel(app.client.send, app.namespace, cancel)
@@ -242,13 +246,12 @@ def map_(
         block=block,
         recstart=recstart,
         recend=recend,
+        literal=literal,
     )
     directory = Path(results) if results else None
     with request.opened(app, line, flags, chosen, directory, is_dry=dry_run) as asked:
         if dry_run:
             found = list(request.commands(asked, line.command))
-            if sent := request.files_sent(asked, line.command):
-                app.note(f"would send along {listed(sent, 100)}")
             formats.print_result(app, output, {"commands": found}, *found)
             return 0
         summary = _run(app, asked, line.command, directory, output, keeps_order=keep_order, tags=tag)
@@ -305,8 +308,6 @@ def _run(
         except KeyboardInterrupt:
             display.detached()
             raise
-    if summary.failed and asked.named_file:
-        summary.hint = f"{asked.named_file} went as text; to send the files that stdin names, add --files"
     if summary.pending and not summary.halted:
         display.summary = summary
         display.detached()

@@ -5,11 +5,13 @@ import sys
 from collections import deque
 from typing import Any, Final
 
+from cloudless.batch import halting
 from cloudless.batch.model import COLLECTING, MapResult, MapSummary, Observer
 from cloudless.ctl.app import App
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.output.table import safe
-from cloudless.wording import counted, span
+from cloudless.ctl.terminal import questions
+from cloudless.wording import counted, listed, span
 
 LOG_EVERY_MS: Final = 30_000
 FAILURES_SHOWN: Final = 20
@@ -66,6 +68,7 @@ class Display(Observer):
         self._started_ms = self._logged_ms = app.clock.monotonic_ms()
         self._samples: deque[tuple[int, int]] = deque()  # the time, and the items that had ended
         self._kept: list[MapResult] = []
+        self._alike: dict[str, list[str]] = {}  # the inputs of the failures that were shown, and of equal ones
         self._has_named_logs = self._must_interrupt = self._has_detached = False
         self.summary: MapSummary | None = None
 
@@ -73,6 +76,10 @@ class Display(Observer):
         """Clears the progress bar, and prints the note."""
         self._progress.clear()
         self._app.note(text)
+
+    def confirm(self, question: str) -> bool | None:
+        self._progress.clear()
+        return questions.answer_at_terminal(self._app, question, is_cancelled=lambda: self._must_interrupt)
 
     def defer_interrupt(self, number: int) -> bool:
         """Takes a Ctrl-C if the batch has files to hand over, and returns whether it did. `activity` then raises the
@@ -117,7 +124,7 @@ class Display(Observer):
         return (ended - samples[0][1]) * 1000 / max(now_ms - samples[0][0], 1)
 
     def result(self, result: MapResult) -> None:
-        """Keeps the result for the final data output, or else prints its standard output."""
+        """Keeps the result for the final data output, or else prints its standard output. It shows a failure."""
         if self._keeps:
             self._kept.append(result)
         elif result.stdout:
@@ -128,13 +135,15 @@ class Display(Observer):
                 sys.stdout.flush()
                 sys.stdout.buffer.write(result.stdout)
                 sys.stdout.buffer.flush()
+        if result.error:
+            self._show_failure(result)
 
-    def clear(self) -> None:
-        self._progress.clear()
-
-    def report(self, summary: MapSummary) -> None:
-        """Prints the failed items and the final summary."""
-        for failure in summary.failed[:FAILURES_SHOWN]:
+    def _show_failure(self, failure: MapResult) -> None:
+        """Prints a failure with its last lines, unless an equal one was printed."""
+        if (signature := halting.signature_of(failure)) in self._alike:
+            self._alike[signature].append(failure.input)
+        elif len(self._alike) < FAILURES_SHOWN:
+            self._alike[signature] = [failure.input]
             cause, separator, remedy = failure.error.partition("; ")
             where = f" on {failure.node}" if failure.node else ""
             self.note(f"failed: {failure.input}: {cause}{where}{separator}{remedy}")
@@ -142,7 +151,16 @@ class Display(Observer):
                 self.note(f"    {line}")
             if failure.directory is not None:
                 self.note(f"    its files: {failure.directory}")
-        if (more := len(summary.failed) - FAILURES_SHOWN) > 0:
+
+    def clear(self) -> None:
+        self._progress.clear()
+
+    def report(self, summary: MapSummary) -> None:
+        """Prints the failed items that were not shown, and the final summary."""
+        for shown, *others in self._alike.values():
+            if others:
+                self.note(f"failed like {shown}: {listed(others, FAILURES_SHOWN)}")
+        if (more := len(summary.failed) - sum(map(len, self._alike.values()))) > 0:
             self.note(f"{counted(more, 'more item')} failed; -o json lists all")
         took = span(max(1000, self._app.clock.monotonic_ms() - self._started_ms))
         words = [f"{summary.succeeded:,} of {counted(summary.total, 'item')} done in {took}"]

@@ -33,6 +33,7 @@ class Flags:
     block: str
     recstart: str
     recend: str | None  # None: a newline, or nothing if `recstart` is given
+    literal: Sequence[str]
 
     @property
     def size(self) -> int | None:
@@ -77,12 +78,12 @@ def _paths(word: str, results: Path | None) -> list[str]:
     return [path for path in found if Path(path) != results]
 
 
-def _lines(name: str, flags: Flags, *, keeps_empty: bool) -> list[str]:
+def _lines(name: str, flags: Flags) -> list[str]:
     """Reads the inputs from the lines of a file, or of stdin for `-`."""
     if name == "-" and sys.stdin.isatty():
         raise usage("there are no inputs", f"name files, or pipe lines in: {EXAMPLE}")
-    lines = inputs.lines_of(read_input(name, inputs.LIST_BYTES_MAX + 1), null=flags.null, keeps_empty=keeps_empty)
-    return [_listed_file(line) for line in lines if line] if flags.files else lines
+    lines = inputs.lines_of(read_input(name, inputs.LIST_BYTES_MAX + 1), null=flags.null)
+    return [_listed_file(line) for line in lines if line.strip()] if flags.files else lines
 
 
 def _listed_file(line: str) -> str:
@@ -98,10 +99,10 @@ def single(app: App, line: Line, flags: Flags, results: Path | None) -> list[inp
         if word.startswith(objects.SCHEME):
             found += objects.listed(app.client.send, app.namespace, word)
         elif word != "-":
-            found += map(Path, _paths(word, results))
+            found += (inputs.SlashedPath(path) if path[-1] == "/" else Path(path) for path in _paths(word, results))
     if line.named and "-" not in line.named:
         return found
-    lines = _lines("-", flags, keeps_empty=False)
+    lines = _lines("-", flags)
     return [*found, *((Path(text) for text in lines if Path(text) != results) if flags.files else lines)]
 
 
@@ -111,7 +112,7 @@ def table(line: Line, flags: Flags, results: Path | None) -> Table:
     for separator, words in line.sources if line.sources or line.named else [("::::", ["-"])]:
         is_linked = separator.endswith("+")
         if separator.startswith("::::"):
-            found += (sources.Source(_lines(name, flags, keeps_empty=True), is_linked) for name in words)
+            found += (sources.Source(_lines(name, flags), is_linked) for name in words)
         else:  # each line of "$(seq 3)" is a value
             lines = ([word] if flags.null or os.path.lexists(word) else word.split("\n") for word in words)
             found.append(sources.Source([value for values in lines for value in values], is_linked))
@@ -125,7 +126,7 @@ def _named(words: Sequence[str], flags: Flags, results: Path | None) -> list[str
         if word.startswith(objects.SCHEME):
             raise usage("the objects of a bucket cannot be combined or grouped", "leave out :::, -N, -X and the like")
         if word == "-":
-            found += _lines(word, flags, keeps_empty=True)
+            found += _lines(word, flags)
             continue
         if flags.colsep or flags.header:
             raise usage(f"--colsep and --header would split the name {word}", f"for its lines, end with :::: {word}")
@@ -148,10 +149,15 @@ def piped(line: Line, flags: Flags) -> Iterator[list[inputs.Block]]:
         for text in ("\n" if flags.recend is None and not flags.recstart else flags.recend or "", flags.recstart)
     )
     block_bytes = positive(blocks.parse_size, flags.block or "1M", "--block")
-    splitting = blocks.Splitting(block_bytes, flags.size or 0, flags.header_lines, record_end, record_start)
+    reads_quotes = flags.recend is None and not flags.recstart
+    splitting = blocks.Splitting(
+        block_bytes, flags.size or 0, flags.header_lines, record_end, record_start, reads_quotes
+    )
     if names == ["-"] and sys.stdin.isatty():
         raise usage("there is no input", "name a file, or pipe data in: cat big.csv | cloudlessctl map --pipe -- wc -l")
     if names != ["-"]:
         inputs.check_file(Path(names[0]))
+        if os.path.isdir(names[0]):
+            raise usage(f"{names[0]} is a directory", "--pipe splits one file")
     with blocks.spooled(sys.stdin.buffer) if names == ["-"] else contextlib.nullcontext(Path(names[0])) as path:
         yield blocks.blocks_of(path, splitting)

@@ -6,20 +6,17 @@ import os
 import shlex
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
-from cloudless.batch import batch, definition, slots, state
+from cloudless.batch import definition, slots, state
 from cloudless.batch.core import placeholders
 from cloudless.batch.core.invocation import Invoker
-from cloudless.batch.files import own_files, paths, payload
 from cloudless.batch.items import groups, inputs
 from cloudless.batch.model import MapOptions
 from cloudless.batch.state import STATE
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.map import lacking, reading
 from cloudless.ctl.commands.map.grammar import Line
-
-_SAMPLE: Final = 20  # lines of stdin that are looked up as files
 
 
 class Request(NamedTuple):
@@ -29,17 +26,12 @@ class Request(NamedTuple):
     options: MapOptions
     record: Path | None = None
 
-    @property
-    def named_file(self) -> str:
-        """Returns an input that goes as text although it names a local file, or an empty string."""
-        return next((item for item in self.given[:_SAMPLE] if isinstance(item, str) and os.path.isfile(item)), "")
-
 
 @contextlib.contextmanager
 def opened(
     app: App, line: Line, flags: reading.Flags, options: MapOptions, results: Path | None, *, is_dry: bool
 ) -> Iterator[Request]:
-    """Reads the inputs and provides the batch's Request, warning of what the command may not mean.
+    """Reads the inputs and provides the batch's Request. Raises InvalidArgument.
 
     With `is_dry`, it neither asks the fabric nor records anything.
     """
@@ -51,11 +43,11 @@ def opened(
             request = _grouped(app, line, flags, options, results, is_dry=is_dry)
         else:
             request = Request(reading.single(app, line, flags, results), options)
+        columns = request.options.columns
+        lacking.check(line.command, options.form, columns, flags.literal)
         counts = (sum(map(len, item.rows)) for item in request.given if isinstance(item, inputs.Values))
-        for text in lacking.warnings(line.command, options.form, request.options.columns, max(counts, default=0)):
+        for text in lacking.warnings(line.command, columns, max(counts, default=0)) if options.form else ():
             app.note(f"warning: {text}")
-        if request.named_file:
-            app.note(f"warning: the lines of stdin go as text; --files sends files such as {request.named_file}")
         yield request
 
 
@@ -88,13 +80,6 @@ def _grouped(
     if not is_dry:
         record.write(found)
     return Request(list(map(inputs.Values, found)), options, None if is_lasting else record.path)
-
-
-def files_sent(request: Request, command: Sequence[str]) -> list[str]:
-    """Returns the files that all items would get."""
-    own = set(own_files.input_paths(inputs.inputs_of(request.given)))
-    sent = payload.payload_of(command, request.options, inputs=own, is_visible=batch.visibility(request.options))
-    return sorted(map(paths.shown, sent.tree.files.values()))
 
 
 def commands(request: Request, command: Sequence[str]) -> Iterator[str]:

@@ -90,6 +90,53 @@ def test_a_table_is_read_as_a_spreadsheet_saves_it(dry, encoding, end):
     assert dry(*shlex.split(line)) == (["echo 1815 Ada"], "")
 
 
+@pytest.mark.parametrize("separator", [",", ";", r"\t", r"\|"])
+def test_a_table_is_read_as_csv(dry, separator):
+    text = '\n"name",size,note\n"a, ""b""\n\nc", 5" ,\n,,\nd\n'.replace(",", separator[-1].replace("t", "\t"))
+    commands, _ = dry("--colsep", separator, "--header", ":", "--", "echo", "{name}", "{size}", stdin=text.encode())
+    first = f'a{separator[-1].replace("t", chr(9))} "b"\n\nc'
+    assert list(map(shlex.split, commands)) == [["echo", first, '5"'], ["echo", "d", ""]]
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ("name;size\na;1\n", "no column is named name; the header has 'name;size'"),
+        ("Stock,\nname,size\na,1\n", "check --colsep and the first line"),
+        ("Stock\nname,size\na,1\n", "line 2 has 2 cells"),
+        ("NAME,SIZE\na,1\n", "write {NAME}"),
+        ("name,name\na,1\n", "2 columns are named name"),
+        ('name,size\n"a\nb",1\n"c,2\nd,3\n', "line 4 is not CSV"),
+    ],
+)
+def test_a_table_that_would_be_misread_is_refused(dry, text, cause):
+    assert cause in dry("--colsep", ",", "--header", ":", "--", "echo", "{name}", stdin=text.encode(), status=2)[1]
+
+
+def test_a_directory_keeps_the_slash_of_its_pattern(dry):
+    Path("d").mkdir()
+    assert dry("*/", "--", "cat", "{}file") == (["cat d/file"], "")
+
+
+@pytest.mark.parametrize(
+    ("line", "part"),
+    [
+        ("-- echo {} {..}", "{..}"),
+        ("-- echo {1+/} ::: a", "{1+/}"),
+        ("-- echo {} '{= $_++ =}'", "{= $_++ =}"),
+        ("-- echo {} {%.gz}", "{%.gz}"),
+        ("-- echo {} {1}", "{1}"),
+        ("--header : -- awk {print} ::: city a", "{print}"),
+        ("-- echo '>' out ::: a", ">"),
+        ("-- echo {} '|' wc", "|"),
+    ],
+)
+def test_what_would_stay_text_is_refused_unless_it_is_literal(dry, line, part):
+    assert f"--literal {shlex.quote(part)}" in dry(*shlex.split(line), stdin=b"a\n", status=2)[1]
+    (command,), said = dry("--literal", part, *shlex.split(line), stdin=b"a\n")
+    assert (part in shlex.split(command), said) == (True, "")
+
+
 @pytest.mark.parametrize(
     ("line", "cause"),
     [
@@ -100,7 +147,10 @@ def test_a_table_is_read_as_a_spreadsheet_saves_it(dry, encoding, end):
         ("s.wav grep --color x", "write the command after --"),
         ("::: ls", "the command is missing"),
         ("-- echo {1}", "needs :::"),
-        ("-- echo '{= s/a/b/ =}' ::: a", "not supported"),
+        ("-- echo '{= s/a/b/ =}' ::: a", "lacks the placeholder"),
+        ("-- grep -E '[0-9]{4}' ::: a", "write {4,4}"),
+        (". --pipe -- cat", "is a directory"),
+        ("--undo -- cat", "takes no inputs"),
         ("--colsep '|' -- echo", "regular expression"),
         ("--colsep '(' -- echo", "regular expression"),
         ("s.wav --colsep , -- echo", ":::: s.wav"),
@@ -127,15 +177,9 @@ def test_a_line_is_refused_with_its_cause(dry, line, cause):
 @pytest.mark.parametrize(
     ("line", "warning"),
     [
-        ("-- echo {} {..}", "placeholder {..}"),
-        ("-- echo {1+/} ::: a", "placeholder {1+/}"),
-        ("-- echo {} '{= $_++ =}'", "placeholder {= $_++ =}"),
-        ("-- echo {} {%.gz}", "placeholder {%.gz}"),
-        ("-- echo {} {1}", "{1} stays text"),
-        ("-- grep -E '[0-9]{4}' ::: a", "{4} is left empty"),
-        ("--header : -- echo {cty} ::: city a", "did you mean {city}"),
-        ("-- echo '>' out ::: a", "quote the whole command"),
-        ("-- wc {}", "--files"),
+        ("-- echo {4} ::: a", "{4} is left empty"),
+        ("-- wc {}", ""),
+        ("-- cut -d '|' -f 1", ""),
         ("-n 2 -- echo", "-n names a namespace"),
         ("-- 'echo ${x%.gz} ${#x} ${1} {a,b} {} | awk \"{print}\"' ::: a", ""),
     ],

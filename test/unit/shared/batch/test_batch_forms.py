@@ -1,6 +1,7 @@
 """Lists of values, groups, blocks, halting and the order of outputs."""
 
 import contextlib
+import csv
 import io
 import random
 import shutil
@@ -116,6 +117,52 @@ def test_blocks_are_those_of_gnu_parallel(seed, tmp_path):
     theirs = parallel("--pipe", "-k", *flags, "cat; echo '|'", stdin=path.read_bytes()).stdout.split(b"|\n")[:-1]
     ours = blocks.blocks_of(path, blocks.Splitting(size, records, header, b"" if start else b"\n", start.encode()))
     assert [each.header + path.read_bytes()[each.offset :][: each.size] for each in ours] == theirs, flags
+
+
+@given(
+    st.lists(st.lists(st.text('a",\n', max_size=4), min_size=2, max_size=2), min_size=2, max_size=6),
+    st.sampled_from([(1, 0), (9, 0), (1, 1), (1, 2)]),
+)
+def test_no_block_is_cut_inside_a_quoted_cell(tmp_path_factory, rows, sizes):
+    with (path := tmp_path_factory.getbasetemp() / "table.csv").open("w", newline="") as file:
+        csv.writer(file).writerows(rows)
+    found = blocks.blocks_of(path, blocks.Splitting(*sizes, header_lines=1, reads_quotes=True))
+    texts = [(each.header + path.read_bytes()[each.offset :][: each.size]).decode() for each in found]
+    tables = [list(csv.reader(io.StringIO(text, newline=""), strict=True)) for text in texts]
+    assert [table[0] for table in tables] == rows[:1] * len(tables)
+    assert [row for table in tables for row in table[1:]] == rows[1:]
+    assert not sizes[1] or {len(table) - 1 for table in tables[:-1]} <= {sizes[1]}
+
+
+def test_the_quotes_of_other_text_join_no_lines(tmp_path):
+    (path := tmp_path / "data").write_text('a 5" disk\n{"a":"x,","b":"\\""}\n"Well, he\nsaid "so".\n')
+    assert len(blocks.blocks_of(path, blocks.Splitting(records=1, reads_quotes=True))) == 4
+
+
+def failures(numbers, error="it exited with status 1", code="ExitStatus", line="cannot open {0}.jpg at 0x7f{0}"):
+    names = {number: "abcdefghijklmnopqrstuvwxyz"[number] * 3 for number in numbers}
+    return [
+        MapResult(f"in/{name}.jpg", error=error, code=code, last_lines=(line.format(name),), number=number)
+        for number, name in names.items()
+    ]
+
+
+@pytest.mark.parametrize(
+    ("failed", "others", "without_stderr", "stops"),
+    [
+        (failures(range(1, 11)), {}, (), True),
+        (failures(range(1, 11), "it exited with status 139"), {}, range(99), True),
+        (failures(range(1, 11)), {}, range(99), False),
+        (failures(range(2, 22)), {}, (), False),
+        (failures(range(1, 11)), {"succeeded": 1}, (), False),
+        (failures(range(1, 11)), {"earlier": 1}, (), False),
+        (failures(range(1, 10)) + failures([10], line="other"), {}, (), False),
+        (failures(range(1, 11), code="InputMissing"), {}, (), False),
+    ],
+)
+def test_a_batch_stops_if_its_first_inputs_all_fail_alike(failed, others, without_stderr, stops):
+    summary = MapSummary("b", 50, failed=failed, **others)
+    assert bool(halting.cause_without_policy(summary, set(without_stderr))) == stops
 
 
 def test_sizes_are_those_of_gnu_parallel():

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cloudless.batch.items.inputs import inputs_of, lines_of
+from cloudless.batch.items.inputs import SlashedPath, inputs_of, lines_of
 from cloudless.batch.model import MapOptions
 from cloudless.batch.software import packages
 from cloudless.errors import InvalidArgument
@@ -26,9 +26,24 @@ def files(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("codec", ["utf-8", "utf-8-sig", "utf-16"])
-@pytest.mark.parametrize("text", ["a\né b\n", "a\r\né b", "\na\r\r \né b\n\n"])
+@pytest.mark.parametrize("text", ["a\né b\n", "a\r\né b", "a\ré b\r\r", "a\r\r\né b\n \n"])
 def test_lines_are_the_same_however_they_were_saved(text, codec):
     assert lines_of(text.encode(codec)) == ["a", "é b"]
+
+
+def test_blank_lines_and_carriage_returns_inside_a_list_stay():
+    assert lines_of(b"a\n\nb\rc\n") == ["a", "", "b\rc"]
+
+
+def test_a_list_of_too_many_lines_is_refused_before_it_is_decoded():
+    with pytest.raises(InvalidArgument, match="10,000,000 lines"):
+        lines_of(b"\xff\n" * 10**7)
+
+
+def test_a_directory_is_an_input_whose_result_holds_no_other(files):
+    files({"d/a": "", "e/f/a": ""})
+    found = inputs_of([Path("d"), Path("d/a"), SlashedPath("e/"), Path("e/f")])
+    assert [(each.text, each.name) for each in found] == [("d", "d%2F"), ("d/a", "d/a"), ("e/", "e"), ("e/f", "e%2Ff")]
 
 
 @pytest.mark.parametrize(("data", "cause"), [(b"a\n\xe9\n", "line 2 .* not UTF-8"), (b"a\0b\0", "NUL")])
@@ -48,7 +63,7 @@ def test_a_file_keeps_its_path_inside_the_items_directory(files, tmp_path):
     files({"d/a": "", "../b": "", "-n": ""})
     given = [Path("d/a"), Path("./d/../d/a"), tmp_path / "here/d/a", Path("../b"), Path("-n")]
     assert [(each.text, each.name) for each in inputs_of(given)] == [("d/a", "d/a"), ("b", "b"), ("./-n", "-n")]
-    for wrong, cause in (("d", "not a regular file"), ("*.jpg", "cannot read")):
+    for wrong, cause in (("/dev/null", "neither a regular file"), ("*.jpg", "cannot read")):
         with pytest.raises(InvalidArgument, match=cause):
             inputs_of([Path(wrong)])
 
