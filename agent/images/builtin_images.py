@@ -165,7 +165,9 @@ def write_archive(program: Program, path: Path, architecture: str) -> None:
         rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.file_digest(layer, 'sha256').hexdigest()}"]}
         settings = {"Entrypoint": ["/python/bin/python3", "-S", "-B", "-m", f"cloudless.{program.package}"], **_CONFIG}
         if not program.package:
-            environment = [*_CONFIG["Env"], "PATH=/bin", "HOME=/tmp", "PYTHONTZPATH=/share/zoneinfo"]
+            # Python finds its library beside itself. These variables would mislead another Python, or a virtual one.
+            environment = [entry for entry in _CONFIG["Env"] if not entry.startswith(("PYTHONHOME=", "PYTHONPATH="))]
+            environment += ["PATH=/bin", "HOME=/tmp", "PYTHONTZPATH=/share/zoneinfo"]
             settings = {**_CONFIG, "Env": environment, "Cmd": ["python3"]}
         config = {"architecture": architecture, "os": "linux", "config": settings, "rootfs": rootfs}
         manifest = [{"Config": "config.json", "RepoTags": [program.image], "Layers": ["layer.tar"]}]

@@ -8,10 +8,13 @@ from typing import Final
 
 from cloudless.api.v1 import workflow_pb2
 from cloudless.api.v1.convert import to_proto
+from cloudless.batch import world
 from cloudless.batch.core import batch_names
 from cloudless.batch.model import MapOptions
+from cloudless.core import batch_variables
 from cloudless.core import spec as s
 from cloudless.core.batch import BATCH_LABEL
+from cloudless.core.replacing import replace
 from cloudless.core.rules.defaults import MEMORY_REQUEST_BYTES
 from cloudless.resources.workflow import model as w
 
@@ -70,13 +73,14 @@ def request_of(
     programs, in the sandbox of processes."""
     # A process would run without the GPUs and with a /dev/shm of another size.
     needs_container = options.image or options.gpus or options.shm_size_bytes
+    secrets = batch_variables.secret_of(name), *options.secrets
     container = s.Container(
         name="main",
         image=options.image or batch_names.IMAGE,
         image_pull_policy=None if options.image else s.ImagePullPolicy.NEVER,
         process=() if needs_container else ("sh",),
         devices=(s.Device(cdi=_GPU_KIND, count=options.gpus),) if options.gpus else (),
-        env_from=tuple(s.EnvSource(secret_ref=s.EnvReference(secret)) for secret in options.secrets),
+        env_from=tuple(s.EnvSource(secret_ref=s.EnvReference(secret)) for secret in secrets),
         resources=_resources(options),
     )
     job = s.WorkloadSpec(
@@ -94,7 +98,7 @@ def request_of(
         name=STEP,
         for_each=w.StepForEach(items_json='"${{ input.items }}"'),
         job=job,
-        batch=each,
+        batch=replace(each, env={**each.env, **world.settings(options)}),
         retry=w.StepRetry(max_retries=retries) if retries else None,
     )
     spec = w.WorkflowSpec(

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.api import rpc
-from cloudless.api.v1 import control_pb2
-from cloudless.batch import definition, runs
+from cloudless.api.v1 import secret_pb2
+from cloudless.batch import definition, own_nodes, runs, world
 from cloudless.batch.core import batch_names
 from cloudless.batch.core.artifacts import SHARED_GROUP
 from cloudless.batch.files import trees
@@ -19,7 +19,9 @@ from cloudless.batch.remote import Remote
 from cloudless.batch.software import packages
 from cloudless.batch.transfer.contents import Content, Extent
 from cloudless.batch.transfer.supply import Supply
+from cloudless.core import batch_variables
 from cloudless.core.replacing import replace
+from cloudless.core.secret import OPAQUE
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 
@@ -84,6 +86,7 @@ class Submitter:
             self._put(self._each)
         try:
             each, archive = self.prepare()
+            self._put_variables()
         except (FailedPrecondition, InvalidArgument):
             runs.delete_workflow(remote, [SHARED_GROUP])
             raise
@@ -111,6 +114,14 @@ class Submitter:
             each, packages=built.packages, programs=built.programs, env={**requirements.variables, **each.env}
         )
 
+    def _put_variables(self) -> None:
+        """Stores the user's exported variables in the batch's secret, which is deleted with its workflow."""
+        data = world.secret_data(world.variables(self._options))
+        request = secret_pb2.PutSecretRequest(type=OPAQUE, data=data, audiences=[batch_variables.AUDIENCE])
+        request.metadata.name = batch_variables.secret_of(self._remote.workflow)
+        request.metadata.namespace = self._remote.namespace
+        self._remote.call(rpc.PutSecret, request)
+
     def _put(self, each: BatchCommand) -> None:
         """Stores the batch's workflow with this command. Raises FailedPrecondition if the fabric is too old for it."""
         remote = self._remote
@@ -134,14 +145,5 @@ class Submitter:
 
     def _selected_nodes(self) -> list[dict[str, str]]:
         """Returns the feature details of each node that the selector admits, or of all nodes if it admits none yet."""
-        request, nodes = control_pb2.ListNodesRequest(), []
-        request.options.page_size = 1000
-        while True:
-            response = self._remote.call(rpc.ListNodes, request)
-            nodes += [view.node for view in response.nodes]
-            if not response.next_page_token:
-                break
-            request.options.page_token = response.next_page_token
-        selector = self._options.node_selector.items()
-        selected = [node for node in nodes if all(node.labels.get(key) == value for key, value in selector)]
-        return [{feature.name: feature.detail for feature in node.device.features} for node in selected or nodes]
+        nodes = own_nodes.selected(self._remote, self._options.node_selector)
+        return [{feature.name: feature.detail for feature in node.device.features} for node in nodes]

@@ -167,7 +167,7 @@ def told(process):
 
 def remains(pool, kinds=("workflows", "secrets", "workloads")):
     names = (each["metadata"]["name"] for kind in kinds for each in stored(pool, kind))
-    return {name for name in names if name.startswith("dask-")}
+    return {name.removesuffix(".variables") for name in names if name.startswith("dask-")}
 
 
 def stored(pool, kind):

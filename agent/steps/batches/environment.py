@@ -1,10 +1,12 @@
-"""Installs the Python, the packages and the programs that a batch brings to a warm replica."""
+"""Installs what a batch brings to a warm replica: packages, programs, and its user's time zone and locales."""
 
+import base64
 import contextlib
 import hashlib
 import os
 import shlex
 import stat
+import zlib
 from collections.abc import Iterable
 from typing import Final
 
@@ -13,23 +15,67 @@ import msgspec
 from cloudless.agent.cache.contents import ContentCache
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.artifacts import Artifacts, blocking
-from cloudless.agent.steps.shared_files import entered, regular, remove
+from cloudless.agent.steps.batches import locales
+from cloudless.agent.steps.shared_files import entered, filling, regular, remove
 from cloudless.archive import tarstream
 from cloudless.batch.core import relocation
 from cloudless.batch.core.artifacts import Span
+from cloudless.core import batch_variables
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import InvalidArgument
+from cloudless.machine import machine_id
 
 PACKAGES: Final = "packages"
 PROGRAMS: Final = "programs"
+_WORLD: Final = "world"  # has the directories `zoneinfo`, `locales` and `venv`
+_LISTING: Final = ".listing"  # in a cached environment: the digest of its files' names, sizes and times
+_ZONE_BYTES_MAX: Final = 2**20
 # Items may write to these, or each would compile the modules and scan the fonts again.
 _MODULE_CACHE: Final = "__pycache__"
 _FONT_CACHE: Final = "./var/cache/fontconfig"
 
-# The built-in image has these variables for its own Python and libraries. Its loader finds them without the last.
-_LEAVE_IMAGE: Final = """\
-if [ -x "$CONDA_PREFIX/bin/python" ]; then unset PYTHONHOME; fi
-if [ "$LD_LIBRARY_PATH" = /python/shared ]; then unset LD_LIBRARY_PATH; fi"""
+# The loader of the built-in image finds its libraries without this variable, which would override those of programs.
+_LEAVE_IMAGE: Final = 'if [ "$LD_LIBRARY_PATH" = /python/shared ]; then unset LD_LIBRARY_PATH; fi'
+# The name of the zone stays in TZ for programs with their own rules, such as Node.js. musl ignores TZDIR.
+_USE_ZONE: Final = """\
+unset %(rules)s
+if [ ! -r "/usr/share/zoneinfo/$TZ" ]; then
+  export TZDIR=%(zones)s
+  if [ -e /etc/alpine-release ]; then TZ="$TZDIR/$TZ"; fi
+fi"""
+# PYTHONUSERBASE gives the packages also to a script that names its Python by a path, such as /usr/bin/python3.
+_ENTER_VENV: Final = """\
+if [ ! -d %(venv)s ]; then (
+  for python in ${CONDA_PREFIX:+"$CONDA_PREFIX/bin/python"} python3 python; do command -v "$python" && break; done
+  "$python" -I -c %(maker)s %(root)s %(venv)s
+) >/dev/null </dev/null || exit; fi
+export VIRTUAL_ENV=%(venv)s PYTHONUSERBASE=%(venv)s PATH=%(venv)s/bin:"$PATH"
+unset PYTHONHOME"""
+# It runs in the replica, because only there is an image's Python known. The packages of an image or of conda stay
+# visible behind those of the batch. Of the items that start at once, the first to finish wins.
+_MAKE_VENV: Final = """\
+import site, sys, tempfile
+from pathlib import Path
+root, venv, python = Path(sys.argv[1]), Path(sys.argv[2]), Path(sys.executable).resolve()
+new, series = Path(tempfile.mkdtemp(dir=venv.parent)), "python%d.%d" % sys.version_info[:2]
+programs, packages = new / "bin", new / "lib" / series / "site-packages"
+packages.mkdir(parents=True), programs.mkdir(), (new / "lib64").symlink_to("lib")
+(new / "pyvenv.cfg").write_text("home = %s\\ninclude-system-site-packages = false\\n" % python.parent)
+links = {programs / path.name: path for path in root.glob("packages/bin/*")}
+links.update({packages / path.name: path for path in root.glob("packages/*") if path.name != "bin"})
+links.update({new / name: root / "packages" / name for name in ("etc", "share")})
+links.update({programs / name: python for name in ("python", "python3", series)})
+for link, target in links.items():
+    link.symlink_to(target)
+if Path(sys.executable).parent != root / "bin":
+    (packages / "zz-outer.pth").write_text("import site; list(map(site.addsitedir, %a))\\n" % site.getsitepackages())
+for directory in (new, programs, packages):
+    directory.chmod(0o555)
+try:
+    new.rename(venv)
+except OSError:
+    sys.exit(not venv.is_dir())
+"""
 # Some activation scripts need bash, so they run in a shell of their own, which prints the variables that they set.
 _ACTIVATE: Final = """\
 ${BASH_VERSION:+set -o posix}; before=$(export -p); ${BASH_VERSION:+set +o posix}
@@ -84,10 +130,41 @@ class Environment:
                 self._sealed[name] = key, await blocking(_put_in_place, root, unfinished, name)
         if self._own_python:
             await blocking(_link_python, root)
+        if not os.access(_WORLD, os.F_OK, dir_fd=root, follow_symlinks=False):
+            await blocking(self._write_world, root)
+
+    def _write_world(self, root: int) -> None:
+        """Writes the files of the user's time zone and locales."""
+        files = {}
+        for name in self._locale_names():
+            files |= {f"locales/{name}/{path}": data for path, data in locales.files_of(name, self._kept).items()}
+        if zone := self._each.env.get(batch_variables.ZONE):
+            try:
+                rules = zlib.decompressobj().decompress(base64.b64decode(zone), _ZONE_BYTES_MAX)
+            except zlib.error as error:
+                raise ValueError(f"the time zone is damaged: {error}") from None
+            files[f"zoneinfo/{self._each.env.get('TZ', 'UTC')}"] = rules
+        with filling(root, _WORLD, writable=False) as top:  # writable for the item that makes the virtual environment
+            for path, data in files.items():
+                *parents, name = tarstream.parts(path)
+                with entered(top, *parents, make=True) as directory:
+                    _write(directory, name, data, mode=0o444)
+
+    def _locale_names(self) -> set[str]:
+        stated = {value for name, value in self._each.env.items() if batch_variables.is_of_locale(name)}
+        return set(filter(locales.NAME.fullmatch, stated - {"C", "POSIX"}))
 
     def _take_kept(self, key: str, root: int, name: str) -> bool:
-        """Moves an unpacked environment out of the cache, and returns whether the cache had it."""
-        return self._kept is not None and self._kept[0].take_tree(self._kept[1], key, root, name)
+        """Moves an unpacked environment out of the cache, and returns whether the cache had it intact."""
+        if self._kept is None or not self._kept[0].take_tree(self._kept[1], key, root, name):
+            return False
+        with contextlib.suppress(OSError), entered(root, name) as top:
+            listing = _read(top, _LISTING)[0]
+            os.unlink(_LISTING, dir_fd=top)
+            if listing == _listing(top):
+                return True
+        remove(root, name)
+        return False
 
     def _finish(self, root: int, unfinished: str, name: str) -> None:
         """Replaces the prefix in unpacked programs, and makes the environment read-only."""
@@ -105,19 +182,25 @@ class Environment:
             with contextlib.suppress(OSError), entered(root, name) as top:
                 if self._kept and (size_bytes := _size_if_unchanged(top, sealed_ns)):
                     os.fchmod(top, 0o755)  # only root may move a directory that is read-only
+                    _write(top, _LISTING, _listing(top), mode=0o444)
                     self._kept[0].keep_tree(self._kept[1], key, root, name, size_bytes=size_bytes)
 
     def shell_lines(self) -> list[str]:
         """Returns the lines with which an item's script enters the environment, after the user's variables are set."""
         root = f'"${batch_shell.DIRECTORY_VARIABLE}"'
         lines = [f'export PATH={root}/bin:"$PATH"'] if self._own_python else []
+        if batch_variables.ZONE in self._each.env:
+            lines.append(_USE_ZONE % {"zones": f"{root}/{_WORLD}/zoneinfo", "rules": batch_variables.ZONE})
+        if self._locale_names():
+            lines.append(f"export LOCPATH={root}/{_WORLD}/locales")
         if self._each.programs:
             lines += [f'export CONDA_PREFIX={root}/{PROGRAMS} PATH={root}/{PROGRAMS}/bin:"$PATH"', _LEAVE_IMAGE]
             lines.append(_activation(kept=self._each.env.keys() - {"PATH"}))
         if self._each.packages:
-            lines.append(f'export PYTHONPATH={root}/{PACKAGES}"${{PYTHONPATH:+:$PYTHONPATH}}"')
-            lines.append(f'export PATH={root}/{PACKAGES}/bin:"$PATH"')
-        return lines
+            lines.append(
+                _ENTER_VENV % {"root": root, "venv": f"{root}/{_WORLD}/venv", "maker": shlex.quote(_MAKE_VENV)}
+            )
+        return [*lines, batch_variables.SHELL_LINE]
 
 
 def _activation(*, kept: Iterable[str]) -> str:
@@ -139,9 +222,13 @@ def _relocate(top: int, prefix: bytes) -> None:
                 data, mode = _read(directory, name)
                 data = relocation.relocated(data, placeholder, prefix)
                 os.unlink(name, dir_fd=directory)
-                with open(os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, dir_fd=directory), "wb") as file:
-                    os.fchmod(file.fileno(), mode & 0o555)
-                    file.write(data)
+                _write(directory, name, data, mode=mode & 0o555)
+
+
+def _write(directory: int, name: str, data: bytes, *, mode: int) -> None:
+    with open(os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, dir_fd=directory), "wb") as file:
+        os.fchmod(file.fileno(), mode)
+        file.write(data)
 
 
 def _read(directory: int, name: str) -> tuple[bytes, int]:
@@ -179,6 +266,17 @@ def _size_if_unchanged(top: int, sealed_ns: int) -> int:
             return 0
         size_bytes += sum(512 * status.st_blocks for status in found)
     return size_bytes
+
+
+def _listing(top: int) -> bytes:
+    """Returns a digest of the names, sizes and times of an environment's files. They are never synced, so it also
+    changes with every boot."""
+    found = []
+    for path, _, files, directory in os.fwalk(dir_fd=top):
+        for name in files:
+            status = os.stat(name, dir_fd=directory, follow_symlinks=False)
+            found.append((path, name, status.st_size, status.st_mtime_ns))
+    return hashlib.sha256(repr((machine_id(), sorted(found))).encode()).digest()
 
 
 def _link_python(root: int) -> None:

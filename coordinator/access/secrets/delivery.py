@@ -17,9 +17,12 @@ from cloudless.coordinator.rpc.method import LOCAL, READ, Audit, Method, Service
 from cloudless.coordinator.volumes.core.inventory import share_secrets
 from cloudless.coordinator.workloads.core.assignments import may_have_data, may_have_secrets
 from cloudless.coordinator.workloads.core.start_obstacles import pulls_ahead_with
+from cloudless.core import batch_variables
 from cloudless.core.containers.references import secret_names
 from cloudless.core.nodes import offline_boot
+from cloudless.core.nodes.own_machines import is_own
 from cloudless.core.secret import REGISTRY, Secret, SecretRecord
+from cloudless.core.spec import WorkloadSpec
 from cloudless.core.syntax import registry_credentials
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
@@ -77,8 +80,9 @@ class Delivery:
         return answer
 
     async def GetSecretData(self, request: pb.GetSecretDataRequest, context: object) -> pb.GetSecretDataResponse:
-        """Serves only a secret that a replica assigned to the calling node uses as a volume or in its environment.
-        Raises as `GetPullCredentials` does."""
+        """Serves only a secret that a replica assigned to the calling node uses as a volume or in its environment. The
+        variables of a batch's user are empty for a node that is not an own machine. Raises as `GetPullCredentials`
+        does."""
         node, namespace, name = current().caller.name, request.namespace, request.name
         try:
             record = self._deliverable(node, request)
@@ -86,7 +90,8 @@ class Delivery:
             GIVEN.labels("missing" if isinstance(error, NotFound) else "denied").inc()
             raise
         secret = record.secret
-        values = self._envelope.open(record)
+        is_withheld = batch_variables.AUDIENCE in secret.audiences and not is_own(self._backend.state.nodes[node])
+        values = {} if is_withheld else self._envelope.open(record)
         GIVEN.labels("given").inc()
         log.info("security.secrets_given", node=node, namespace=namespace, secrets=(name,))
         return pb.GetSecretDataResponse(data=values, version=secret.version, revision=secret.revision)
@@ -118,7 +123,12 @@ class Delivery:
                 reason="SecretMissing",
                 remedy=f"cloudlessctl secret create generic {name} -n {namespace}",
             )
-        if not request.replica_id:  # for a share, or from an older agent, which may ask for any of its replicas
+        if batch_variables.AUDIENCE in record.secret.audiences:
+            replica = state.replicas.get(request.replica_id)
+            batch = replica and (state.spec_of(replica) or WorkloadSpec()).batch
+            if not (batch and batch_variables.secret_of(batch.workflow) == name):
+                raise PermissionDenied(f"secret {namespace}/{name} is only for its batch", reason="SecretWrongAudience")
+        elif not request.replica_id:  # for a share, or from an older agent, which may ask for any of its replicas
             if record.secret.audiences and (namespace, name) in share_secrets(state, node):
                 what, remedy = f"secret {namespace}/{name} is only for its audiences", "write it without --audience"
                 raise PermissionDenied(what, reason="SecretWrongAudience", remedy=remedy)

@@ -7,8 +7,9 @@ from google.protobuf.message import Message
 
 from cloudless.api.v1 import workflow_pb2 as pb
 from cloudless.api.v1.convert import encode, from_proto
+from cloudless.coordinator.access.secrets.state import DeleteSecret
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default, view
+from cloudless.coordinator.rpc.access import Named, in_namespace, namespace_or_default, view
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
 from cloudless.coordinator.rpc.method import READ, Method
@@ -21,7 +22,9 @@ from cloudless.coordinator.workflows.runs.starts import version_in
 from cloudless.coordinator.workflows.sources.status import Sources
 from cloudless.coordinator.workflows.triggers.schedules import stored_state
 from cloudless.coordinator.workloads.image_resolution import current_images
+from cloudless.core import batch_variables
 from cloudless.core.replacing import replace
+from cloudless.core.secret import SecretRecord
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.resources.workflow.model import WorkflowSpec
 
@@ -55,6 +58,17 @@ class Workflows(KindHandlers[StoredWorkflow, bytes]):
             jobs = [step.job for step in from_proto(request.spec, WorkflowSpec).steps if step.job]
             response.images.update(await current_images(self._backend, put.metadata.namespace, jobs))
         return response
+
+    async def delete(self, request: Named, context: Any) -> Message:
+        """Deletes the workflow and, if it is a batch, its user's variables. A repeat deletes those too."""
+        try:
+            return await super().delete(request, context)
+        finally:
+            (namespace, name), state = self.key(request), self._backend.state
+            record = state.table(SecretRecord).get((namespace, batch_variables.secret_of(name)))
+            is_gone = (namespace, name) not in state.table(StoredWorkflow)
+            if is_gone and record is not None and batch_variables.AUDIENCE in record.secret.audiences:
+                await self._backend.write(DeleteSecret(namespace, record.secret.metadata.name), suffix="/variables")
 
     def renderer(self, state: State) -> Callable[[StoredWorkflow], Message]:
         """Returns a function that converts a workflow to its message, with its pause state and source."""

@@ -12,6 +12,7 @@ import subprocess
 import sys
 import threading
 import time
+import zipfile
 from pathlib import Path
 
 import pytest
@@ -146,7 +147,7 @@ def test_a_mac_installs_the_dependencies_of_linux(tmp_path, monkeypatch):
     subprocess.run(own, check=True)
     assert Path("own/mac.py").exists()
     batch = Batch(OLD, TERMUX)
-    monkeypatch.setattr(batch_shell, "interpreter", lambda: "/bin/false")
+    monkeypatch.setattr(batch_shell, "interpreter", lambda: sys._base_executable)
     assert batch.modules(OLD) == batch.modules(TERMUX) == ["linux", "tool"]
 
 
@@ -162,6 +163,17 @@ def test_each_platform_gets_its_own_wheel_with_its_program_and_termux_only_pure_
     inline(dependencies=["tool"])
     batch = Batch(*tags, versions="Python 3.11.2, glibc 2.36")
     assert {platform: batch.run(platform, "tool") for platform in tags} == {k: f"1 {v}" for k, v in tags.items()}
+
+
+def test_packages_are_in_a_virtual_environment_behind_the_standard_library():
+    with zipfile.ZipFile(wheel(WHEELS, "tool"), "a") as archive:
+        archive.writestr("argparse.py", "raise SystemExit('an outdated backport')")
+        archive.writestr("tool.pth", "import os; os.environ['FROM_PTH'] = 'read'")
+    Path("requirements.txt").write_text("tool\n")
+    code = "import argparse, os, sys, tool; print(sys.prefix == os.environ['VIRTUAL_ENV'], os.environ['FROM_PTH'])"
+    batch = Batch(OLD)
+    assert batch.run(OLD, f'python -I -c "{code}"') == "True read"
+    assert batch.run(OLD, f'{batch_shell.interpreter()} -c "{code}"') == "False read"
 
 
 def test_a_launcher_of_windows_becomes_a_script(tmp_path):
@@ -481,6 +493,7 @@ def test_a_package_from_a_path_is_installed_each_time_and_keeps_its_digest():
         (":", "b", False),
         ("chmod u+w tool.py; touch -r tool.py ../time; echo >>tool.py; touch -r ../time tool.py", "a", False),
         ("chmod u+w .; touch more.py", "a", False),
+        ("# a power cut", "a", False),
     ],
 )
 def test_an_environment_goes_unpacked_to_the_next_batch_of_its_namespace_unless_an_item_has_changed_it(
@@ -506,6 +519,9 @@ def test_an_environment_goes_unpacked_to_the_next_batch_of_its_namespace_unless_
     subprocess.run(["sh", "-ec", script], cwd=directory, check=True)
     with opened(directory.parent, os.O_RDONLY) as descriptor:
         first.keep(descriptor)
+    for file in tmp_path.glob("kept/*/*/tool.py") if script == "# a power cut" else ():
+        file.chmod(0o644)
+        file.write_bytes(b"")
     _, directory = installed("second", namespace)
     assert (directory / "__pycache__/tool.pyc").exists() == is_kept
     assert [each.read_text().count("\n") for each in directory.glob("*.py")] == [2]

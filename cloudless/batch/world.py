@@ -1,0 +1,118 @@
+"""Describes the user's time zone and locale, which all nodes get, and the exported variables, which only the user's own
+machines get."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import os
+import re
+import shlex
+import time
+import zlib
+import zoneinfo
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Final
+
+from cloudless.batch.model import MapOptions
+from cloudless.core import batch_variables
+from cloudless.errors import InvalidArgument
+
+_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_ZONE_IN_PATH: Final = re.compile(r"/zoneinfo[^/]*/(?:posix/)?(.+)")
+# These describe the user's machine, shell, desktop or installations, and would be wrong on a node.
+_OF_THIS_MACHINE: Final = re.compile(
+    r"""_|__.*|PATH|HOME|TMPDIR|TEMP|TMP|PWD|OLDPWD|SHLVL|SHELL|SHELLOPTS|BASHOPTS|BASH_.*|ENV|IFS|PS[0-4]|PROMPT.*
+    |HOSTNAME|MAIL|TERM|TERM_.*|TERMINFO.*|COLORTERM|COLUMNS|LINES|LS_COLORS|LESS.*|PAGER|EDITOR|VISUAL|BROWSER
+    |(WAYLAND_)?DISPLAY|XAUTHORITY|SESSION_MANAGER|DESKTOP_.*|WINDOWID|STY|TMUX.*|INVOCATION_ID|JOURNAL_STREAM
+    |(SSH|SUDO|GPG|XDG|DBUS|GNOME|KDE|GTK|QT|SYSTEMD|XPC|VSCODE|ITERM|WSL2?|WT|TERMUX|ANDROID|HOMEBREW|NIX)_.*
+    |(LD|DYLD|CLOUDLESS|_?CONDA|_CE|MAMBA|PIXI|PYENV|NVM|RBENV|ASDF|MISE)_.*|VIRTUAL_ENV.*|PYTHON(HOME|USERBASE)
+    |(JAVA|R|GEM|CUDA|MAGICK|HF|TORCH)_HOME|R_LIBS.*|GEM_PATH|GOROOT|PREFIX|(MAN|INFO|LOC|NLS|GCONV_)PATH|TZDIR
+    |(CUDA|NVIDIA|ROCR|HIP)_VISIBLE_DEVICES|SSL_CERT_(FILE|DIR)|(REQUESTS|CURL)_CA_BUNDLE|PYTHONTZPATH
+    |(GDAL|PROJ)_(DATA|LIB|DRIVER_PATH)|GSETTINGS_.*|XML_CATALOG_FILES
+    |(LOCAL)?APPDATA|COMSPEC|PATHEXT|SYSTEM(ROOT|DRIVE)|WINDIR|PROGRAM(DATA|FILES|W6432)|USERPROFILE|OS""",
+    re.VERBOSE,
+)
+_LOCAL_PROXY: Final = re.compile(r"(?i)\w+_proxy=(\w+://)?([^/]*@)?(localhost|127\.[0-9.]+|\[::1\])(:[0-9]+)?/?")
+_CREDENTIAL_NAME: Final = re.compile(r"(?i)(KEY|TOKEN|SECRET|PASS(WORD|WD|PHRASE)?|CREDENTIALS?|AUTH|DSN)(_|$)")
+_CREDENTIAL_PART: Final = re.compile(r"://[^/:@\s]*:([^/@\s]{4,})@|(?<![^\W_])((?=[a-zA-Z]*[0-9])[a-zA-Z0-9]{20,})")
+_CREDENTIAL_CHARS_MIN: Final = 8
+
+
+def settings(options: MapOptions) -> dict[str, str]:
+    """Returns the variables of the time zone and the locale. They can change an item's result."""
+    environment = {**os.environ, **options.env}
+    found = {name: value for name, value in environment.items() if batch_variables.is_of_locale(name) and value}
+    return found | _time_zone(environment.get("TZ"))
+
+
+def variables(options: MapOptions) -> dict[str, str]:
+    """Returns the exported variables that only the user's own machines get."""
+    return {
+        name: value
+        for name, value in os.environ.items()
+        if _NAME.fullmatch(name)
+        and not (name in options.env or name == "TZ" or batch_variables.is_of_locale(name))
+        and not (_OF_THIS_MACHINE.fullmatch(name) or _LOCAL_PROXY.fullmatch(f"{name}={value}"))
+    }
+
+
+def withheld_names(options: MapOptions) -> frozenset[str]:
+    """Returns the names of the variables that the user has, and other people's nodes do not get."""
+    return frozenset(variables(options))
+
+
+def secret_data(exported: Mapping[str, str]) -> dict[str, bytes]:
+    """Returns the content of a batch's secret. Its script sets only variables that the item does not have yet, so
+    --env, --secret and the image take precedence. Raises InvalidArgument if there is too much."""
+    lines = [f'[ "${{{name}+set}}" ] || export {name}={shlex.quote(value)}' for name, value in exported.items()]
+    try:
+        data = batch_variables.encoded("\n".join(lines).encode(errors="surrogateescape"))
+    except ValueError:
+        largest = max(exported, key=lambda name: len(exported[name]))
+        what = "your exported variables are too large to go along"
+        raise InvalidArgument(what, reason="BadInput", remedy=f"run the command with `env -u {largest}`") from None
+    masked = sorted({text for name, value in exported.items() for text in _credentials(name, value)})
+    return data | {f"{batch_variables.MASKED}{index}": text.encode() for index, text in enumerate(masked)}
+
+
+def _credentials(name: str, value: str) -> Iterator[str]:
+    """Yields what is masked in the output that the fabric shows. Masking every value would make errors unreadable."""
+    if value.startswith(("/", "~", ".")):
+        return
+    if _CREDENTIAL_NAME.search(name) and len(value) >= _CREDENTIAL_CHARS_MIN:
+        yield value.encode(errors="replace").decode()
+    else:
+        yield from (password or token for password, token in _CREDENTIAL_PART.findall(value))
+
+
+def _time_zone(stated: str | None) -> dict[str, str]:
+    """Returns TZ, and the zone's rules for a node or an image that lacks them."""
+    zone = "/etc/localtime" if stated is None else stated.removeprefix(":") or "UTC"
+    paths = [zone] if os.path.isabs(zone) else [os.path.join(directory, zone) for directory in zoneinfo.TZPATH]
+    path = next(filter(os.path.isfile, paths), None)
+    if path is None:  # a rule such as JST-9, or a system without such files
+        return {"TZ": _current_offset() if os.path.isabs(zone) or stated is None else zone}
+    if os.path.isabs(zone):
+        zone = _name_of(path)
+    if zone in ("UTC", "Etc/UTC"):
+        return {"TZ": "UTC"}
+    return {"TZ": zone, batch_variables.ZONE: base64.b64encode(zlib.compress(Path(path).read_bytes())).decode()}
+
+
+def _name_of(path: str) -> str:
+    """Returns the name of a zone's file. Node.js and Java know a zone only by its name."""
+    if found := _ZONE_IN_PATH.search(os.path.realpath(path)):
+        return found[1]
+    with contextlib.suppress(OSError, ValueError):  # the file is a copy
+        name = Path("/etc/timezone").read_text().strip()
+        if Path("/usr/share/zoneinfo", name).read_bytes() == Path(path).read_bytes():
+            return name
+    return "Local"
+
+
+def _current_offset() -> str:
+    """Returns the present offset from UTC as a rule of POSIX, whose sign is the opposite of the usual one."""
+    offset = time.strftime("%z")
+    return f"<{offset}>{'-' if offset[0] == '+' else ''}{offset[1:3]}:{offset[3:5]}" if int(offset) else "UTC"

@@ -1,0 +1,36 @@
+"""Defines how the variables of a batch's user reach its items. Pure.
+
+They are a shell script in a secret, which the batch's container has in its environment. A node masks every fragment of
+a secret in the output that it shows, so the script is written in the octal escapes of printf.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+# Only the batch that the secret is named after gets it, and only on own machines. A coordinator that does not know this
+# audience gives the secret to no batch.
+AUDIENCE: Final = "cloudless-own-machines"
+MASKED: Final = "CLOUDLESS_MASKED_"  # begins the keys of values that are in the secret only to be masked
+ZONE: Final = "CLOUDLESS_ZONE"  # a public variable with the file of the time zone TZ, in zlib and base64
+_PARTS: Final = tuple(f"CLOUDLESS_VARIABLES_{number}" for number in range(4))
+_PART_BYTES: Final = 30 * 2**10  # Linux takes 128 KiB in a variable, and an escape has four bytes
+SHELL_LINE: Final = f'if [ "${_PARTS[0]}" ]; then eval "$(printf "${"$".join(_PARTS)}")"; unset {" ".join(_PARTS)}; fi'
+
+
+def secret_of(workflow: str) -> str:
+    return f"{workflow}.variables"
+
+
+def encoded(script: bytes) -> dict[str, bytes]:
+    """Returns the entries of the secret from which SHELL_LINE runs the script. Raises ValueError if it is too long."""
+    if len(script) > len(_PARTS) * _PART_BYTES:
+        raise ValueError("the script is too long")
+    parts = [script[start : start + _PART_BYTES] for start in range(0, len(script) + 1, _PART_BYTES)]
+    return {name: b"".join(b"\\%03o" % byte for byte in part) for name, part in zip(_PARTS, parts, strict=False)}
+
+
+def is_of_locale(name: str) -> bool:
+    """Returns whether a variable chooses a locale. Terminals pass their own data through SSH in other LC_ variables."""
+    categories = "ALL COLLATE CTYPE MESSAGES MONETARY NUMERIC TIME ADDRESS IDENTIFICATION MEASUREMENT NAME PAPER"
+    return name == "LANG" or (name.startswith("LC_") and name[3:] in (*categories.split(), "TELEPHONE"))
