@@ -28,6 +28,7 @@ from cloudless.agent import parts
 from cloudless.agent.images.archive_import import check_space
 from cloudless.agent.runtime_api import Image
 from cloudless.batch.core import batch_names
+from cloudless.core.batch_tools import TOOLS
 from cloudless.errors import FailedPrecondition
 from cloudless.git_follower import names as git_follower
 from cloudless.host.deferred_imports import deferred
@@ -69,12 +70,6 @@ _UNUSED_STDLIB: Final = re.compile(
     r"|_?(tkinter|sqlite3|curses|curses_panel|g?dbm|readline|nis|sitecustomize)(\..*)?"
 )
 _WANTED_BY_SCRIPTS: Final = re.compile(r"_?sqlite3(\..*)?")
-_TOOLS: Final = """
-    sh bash [ awk base64 basename bc bzip2 cat chmod cksum cmp comm cp cut date dd df diff dirname du echo env expr
-    factor false find fold grep gunzip gzip head hostname id join ln ls md5sum mkdir mkfifo mktemp mv nl nproc od
-    paste printenv printf pwd readlink realpath rev rm rmdir sed seq sha1sum sha256sum sha512sum shuf sleep sort split
-    stat tac tail tar tee test timeout touch tr true truncate uname uniq wc xargs xz yes zcat
-"""
 _WHEEL_LIBRARIES: Final = (  # a manylinux wheel or a conda package may link to these without bringing them
     "libstdc++.so.6", "libm.so.6", "libdl.so.2", "librt.so.1", "libpthread.so.0", "libutil.so.1", "libz.so.1",
     "libmvec.so.1", "libanl.so.1", "libnsl.so.1",
@@ -199,7 +194,7 @@ def contents(program: Program) -> dict[str, Path]:
 
         for zones in filter(os.path.isdir, zoneinfo.TZPATH[:1]):
             files |= _tree(Path(zones), "share/zoneinfo", {"posix", "right", "localtime"}.__contains__)
-        found_tools = ((name, shutil.which(name, path=f"/usr/bin:{os.defpath}")) for name in _TOOLS.split())
+        found_tools = ((name, shutil.which(name, path=f"/usr/bin:{os.defpath}")) for name in TOOLS)
         files |= {f"bin/{name}": Path(path).resolve() for name, path in found_tools if path}
     for distribution in _with_requirements(program.distributions):
         for file in distribution.files or ():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import secrets
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -16,7 +16,7 @@ from cloudless.batch.core.artifacts import SHARED_GROUP
 from cloudless.batch.files import trees
 from cloudless.batch.model import MapOptions
 from cloudless.batch.remote import Remote
-from cloudless.batch.software import packages
+from cloudless.batch.software import packages, wishes
 from cloudless.batch.transfer.contents import Content, Extent
 from cloudless.batch.transfer.supply import Supply
 from cloudless.core import batch_variables
@@ -69,6 +69,7 @@ class Submitter:
         self._bucket, self._activity, self._note = bucket, activity, note
         self._supply = supply
         self._prepared: tuple[BatchCommand, bytes] | None = None
+        self._granted: set[str] = set()
         self.is_defined = False
 
     def prepare(self) -> tuple[BatchCommand, bytes]:
@@ -77,6 +78,18 @@ class Submitter:
             each = self._with_environments(self._each, self._requirements) if self._requirements else self._each
             self._prepared = each, b"".join(self._files() if self._files else ())
         return self._prepared
+
+    def add_programs(self, names: Collection[str]) -> bool:
+        """Adds the packages of programs that items have lacked, for the next `define`. Returns False if one of them
+        cannot be had, or has gone along already. The names come from nodes, so only a well-known program counts, or
+        one that the user has."""
+        specs, before = set(map(wishes.spec_for, names)), self._requirements or packages.Requirements(None, None)
+        if "" in specs or specs.issubset(before.wishes):
+            return False
+        self._requirements = before._replace(wishes=tuple(sorted({*before.wishes, *specs})), notes=())
+        self._prepared = None
+        self.prepare()
+        return specs <= self._granted
 
     def define(self) -> None:
         """Stores the workflow, uploads the shared files, and stores it again: artifacts belong to a workflow, and its
@@ -110,6 +123,7 @@ class Submitter:
         store = lambda content: str(self._supply.add(SHARED_GROUP, content))  # noqa: E731
         built = environments.Environments(self._options, store=store, note=self._note)
         built.build(requirements, targets.targets_of(self._selected_nodes(), self._options))
+        self._granted = built.granted
         return replace(
             each, packages=built.packages, programs=built.programs, env={**requirements.variables, **each.env}
         )

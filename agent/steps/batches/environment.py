@@ -135,7 +135,7 @@ class Environment:
 
     def _write_world(self, root: int) -> None:
         """Writes the files of the user's time zone and locales."""
-        files = {}
+        files: dict[str, bytes] = {}
         for name in self._locale_names():
             files |= {f"locales/{name}/{path}": data for path, data in locales.files_of(name, self._kept).items()}
         if zone := self._each.env.get(batch_variables.ZONE):
@@ -212,6 +212,8 @@ def _activation(*, kept: Iterable[str]) -> str:
 
 def _relocate(top: int, prefix: bytes) -> None:
     """Rewrites the prefix placeholders in the installed conda packages' files to `prefix`."""
+    if not os.listdir(top):  # conda-forge has no programs for this platform
+        return
     with entered(top, relocation.LISTS) as lists:
         contents = [_read(lists, name)[0] for name in os.listdir(lists)]
     for content in contents:

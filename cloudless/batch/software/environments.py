@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 import shutil
@@ -38,30 +39,43 @@ class Environments:
         self._options, self._store, self._note = options, store, note
         self.packages: dict[str, str] = {}
         self.programs: dict[str, str] = {}
+        self.granted: set[str] = set()  # the wishes that some platform has got
+        self._without_programs: set[str] = set()
+        self._announced: set[tuple[str, Interpreter]] = set()
 
     def build(self, wanted: Requirements, platforms: Sequence[targets.Target]) -> None:
         """Builds and stores the packages and programs for each platform. Raises InvalidArgument, and FailedPrecondition
         (BuildFailed, NoNodes, ToolMissing) if no node is served."""
         for note in wanted.notes:
             self._note(note)
-        try:
+        for fallback in wanted.fallbacks:
+            try:
+                self._build(wanted, platforms)
+                break
+            except (FailedPrecondition, InvalidArgument) as error:
+                if error.reason not in ("BuildFailed", "ToolMissing", "BadInput"):
+                    raise
+                instead = "your installed versions" if wanted.is_optional else "the usual builds of your versions"
+                self._note(f"note: items get {instead}: {error.message}")
+            if wanted.is_optional:
+                asked = tuple(self._options.programs)
+                wanted = Requirements(wanted.origin, None, programs=asked, wishes=wanted.wishes)
+            wanted = wanted._replace(listed=fallback)
+        else:
             self._build(wanted, platforms)
-        except (FailedPrecondition, InvalidArgument) as error:
-            if not wanted.is_optional or error.reason not in ("BuildFailed", "ToolMissing", "BadInput"):
-                raise
-            self._note(f"warning: items run without the packages of {wanted.origin}: {error.message}")
-            if asked := tuple(self._options.programs):
-                self._build(Requirements(None, None, programs=asked, channels=("conda-forge",)), platforms)
+        for key in self._without_programs - self.programs.keys() if self.programs else ():  # they use their own
+            self.programs[key] = self._store(Content.of(conda_archive.joined(())[1]))
 
     def _build(self, wanted: Requirements, platforms: Sequence[targets.Target]) -> None:
         """Builds for each platform, and adds a Python from conda-forge if no node's own one will do."""
         fitting = [platform for platform in platforms if targets.fits(platform.python.version, wanted.python)]
-        if not (wanted.file or wanted.listed or wanted.programs) and len(fitting) == len(platforms):
+        is_needed = wanted.file or wanted.listed or wanted.programs or len(fitting) < len(platforms)
+        if not (is_needed or (wanted.wishes and platforms)):
             return
         if not platforms:
             remedy = "join one, or upgrade them: cloudlessctl get nodes"
             raise FailedPrecondition("no node can run batches", reason="NoNodes", remedy=remedy)
-        names_python = any(re.match(r"(.*::)?python(?![\w.-])", program) for program in wanted.programs)
+        names_python = "python" in map(_package, wanted.programs)
         if not fitting and not names_python:
             self._note(f"note: no node has a Python {wanted.python}, which {wanted.origin} requires, so one goes along")
             wanted = wanted._replace(programs=(*wanted.programs, f"python={_series_for(wanted)}"))
@@ -88,9 +102,10 @@ class Environments:
     def _build_for(self, target: targets.Target, wanted: Requirements, *, is_partial: bool) -> None:
         """Builds and stores one platform's archives. With `is_partial`, even a batch without packages has an archive of
         them, which marks the nodes that fit."""
-        python, found = target.python, None
-        if wanted.programs:
+        python, found = target.python, self._wished(wanted, target.python)
+        if found is None and wanted.programs:
             found = self._programs(wanted, python)
+        if found is not None:
             python = python._replace(version=found.python or python.version)
         if not targets.fits(python.version, wanted.python):
             what = f"{wanted.origin} requires Python {wanted.python}, not {python}"
@@ -100,13 +115,42 @@ class Environments:
             self.packages[target.key] = self._store(installed.content)
         if found is not None:
             self.programs[target.key] = self._store(found.content)
+        else:
+            self._without_programs.add(target.key)
+
+    def _wished(self, wanted: Requirements, python: Interpreter) -> Entry | None:
+        """Returns the wanted programs with as many wishes as can be had, at the user's versions if those fit together.
+        Returns None if no wish can be had."""
+        stated = set(map(_package, wanted.programs))
+        wishes = {wish: wish.partition("=")[0] for wish in wanted.wishes if _package(wish) not in stated}
+        if not programs.supports(python):
+            return None
+
+        def fetched(specs: Iterable[str]) -> Entry:
+            return self._programs(wanted._replace(programs=(*wanted.programs, *specs)), python)
+
+        for specs in dict.fromkeys((tuple(wishes), tuple(wishes.values()))) if wishes else ():
+            with contextlib.suppress(FailedPrecondition):
+                found = fetched(specs)
+                self.granted.update(wishes)
+                return found
+        kept: dict[str, str] = {}
+        for wish, spec in wishes.items():
+            try:
+                fetched((*kept.values(), spec))
+                kept[wish] = spec
+            except FailedPrecondition as error:
+                self._note(f"note: {spec} does not go along: {error.message.splitlines()[0]}")
+        return self._wished(wanted._replace(wishes=tuple(kept)), python) if kept else None
 
     def _programs(self, wanted: Requirements, python: Interpreter) -> Entry:
         """Returns the archive of the wanted conda programs, from the cache or else from their channels."""
         channels, has_gpu = wanted.channels or ("conda-forge",), self._options.gpus > 0
         key = environment_cache.key_of(sorted(wanted.programs), channels, python, has_gpu)
         if (entry := environment_cache.load(key)) is None:
-            self._note(f"fetching {', '.join(map(_name, wanted.programs))[:200]} for {python.machine}")
+            if names := [_name(spec) for spec in wanted.programs if (_package(spec), python) not in self._announced]:
+                self._note(f"fetching {', '.join(names)[:200]} for {python.machine}")
+            self._announced.update((_package(spec), python) for spec in wanted.programs)
             found = programs.fetch(wanted.programs, channels, python, has_gpu=has_gpu)
             extents, end = conda_archive.joined(found.frames)
             entry = Entry(Content.of(*extents, end).digest, extents, end, found.python, found.distributions)
@@ -125,7 +169,8 @@ class Environments:
             if not python.version:
                 raise targets.unknown_python(self._options)
             lists = environment_cache.lists_in(listed, home := wanted.origin.parent)
-            key = environment_cache.key_of(lists, home.absolute(), python, sorted(provided), bool(self._options.image))
+            kind = python, sorted(provided), bool(self._options.image), *wanted.constraints
+            key = environment_cache.key_of(lists, home.absolute(), *kind)
             if (entry := environment_cache.load(key)) is None:
                 self._note(f"installing the packages of {wanted.origin} for {python}")
                 # A package that the user lists keeps the listed version, even if a program brings another.
@@ -135,7 +180,8 @@ class Environments:
                     listed,
                     directory,
                     python,
-                    directory=home,
+                    directory=None if wanted.project else home,
+                    constraints=wanted.constraints,
                     provided=sorted(name for name in provided if name.lower() not in words),
                     on_build=lambda names: self._note(f"building {names} from source, for lack of a wheel"),
                 )
@@ -168,11 +214,17 @@ def _name(spec: str) -> str:
     return spec.rpartition("::")[2]
 
 
+def _package(spec: str) -> str:
+    return re.split(r"[^\w.-]", _name(spec))[0]
+
+
 def _list_file(wanted: Requirements, scratch: Path) -> Path:
     """Returns the file that lists the Python packages. It does not exist if there are none."""
     assert wanted.origin is not None
     listed, home = wanted.file or scratch / "requirements.txt", wanted.origin.parent.absolute()
-    if wanted.listed:
+    if wanted.project:
+        (listed := scratch / "pyproject.toml").write_text(wanted.project, encoding="utf-8")
+    elif wanted.listed:
         listed.write_text("\n".join(_anchored(line, home) for line in wanted.listed), encoding="utf-8")
     return listed
 
@@ -204,7 +256,7 @@ def _series_with_wheels(
         if not compiled or wanted.origin is None or not programs.supports(target.python):
             continue
         note(f"looking for a Python for which {', '.join(sorted(compiled))} has a wheel")
-        for series in _SERIES:
+        for series in sorted(_SERIES, key=lambda series: series != wanted.series):
             if series == target.python.series or not targets.fits(series, wanted.python):
                 continue
             with tempfile.TemporaryDirectory(prefix="cloudless-map-") as scratch:
@@ -213,7 +265,8 @@ def _series_with_wheels(
                         _list_file(wanted, Path(scratch)),
                         Path(scratch, "packages"),
                         target.python._replace(version=series),
-                        directory=wanted.origin.parent,
+                        directory=None if wanted.project else wanted.origin.parent,
+                        constraints=wanted.constraints,
                         on_build=lambda _: None,
                         never_built=compiled,
                     )

@@ -8,6 +8,7 @@ from typing import Final
 
 from cloudless.batch.core import batches
 from cloudless.batch.model import MapOptions, MapResult
+from cloudless.batch.software.wishes import PACKAGES
 
 _RESULTS_MAX: Final = 100
 _NAME: Final = r"([A-Za-z0-9][\w.+-]*)"
@@ -19,26 +20,8 @@ _NOT_FOUND: Final = re.compile(
 )
 _NO_LIBRARY: Final = re.compile(r"([\w.+-]+): cannot open shared object file")
 _NO_MODULE: Final = re.compile(r"No module named '?(\w*)")
-# The packages of conda-forge and PyPI whose names differ from those of their programs and modules.
-_PROGRAMS: Final = {
-    "imagemagick": "convert magick mogrify identify montage composite",
-    "poppler": "pdftotext pdftoppm pdfinfo pdfimages pdftocairo pdftohtml pdfunite pdfseparate",
-    "ffmpeg": "ffprobe",
-    "ghostscript": "gs ps2pdf",
-    "gdal": "gdalinfo gdal_translate gdalwarp gdaldem ogr2ogr ogrinfo",
-    "graphviz": "dot",
-    "libjpeg-turbo": "cjpeg djpeg jpegtran",
-    "libwebp": "cwebp dwebp",
-    "libflac": "flac metaflac",
-    "nodejs": "node",
-    "openjdk": "java",
-    "r-base": "R Rscript",
-    "ripgrep": "rg",
-    "sox": "soxi",
-    "sqlite": "sqlite3",
-    "python": "python3",
-    **{f"bioconda::{name}": name for name in ("samtools", "bcftools", "bwa", "seqkit", "seqtk", "fastqc", "minimap2")},
-}
+_OF_BIOCONDA: Final = ("samtools", "bcftools", "bwa", "seqkit", "seqtk", "fastqc", "minimap2")
+# The packages of PyPI whose names differ from those of their modules.
 _MODULES: Final = {
     "PIL": "pillow",
     "cv2": "opencv-python-headless",
@@ -62,7 +45,7 @@ def hint(failed: Sequence[MapResult], options: MapOptions) -> str:
     if found := _NO_LIBRARY.search(output):
         return f"items lack the library {found[1]}; name an image that has it, or take its program with --with"
     if program := next(iter(programs_in(output)), ""):
-        package = next((name for name, programs in _PROGRAMS.items() if program in programs.split()), program)
+        package = f"bioconda::{program}" if program in _OF_BIOCONDA else PACKAGES.get(program, program)
         if package in options.programs and options.image:
             return f"{program} does not start in {options.image}; programs of --with need an image with glibc"
         if package in options.programs:
@@ -74,5 +57,5 @@ def hint(failed: Sequence[MapResult], options: MapOptions) -> str:
         where = "give the image's version with --python" if options.image else "send your own modules with --include"
         package = _MODULES.get(found[1], f"the package of {found[1] or 'the module'}")
         files = "a requirements.txt, or name your pyproject.toml or environment.yml with -r"
-        return f"list {package} in {files}; {where}"
+        return f"install {package} here, or list it in {files}; {where}"
     return ""

@@ -2,30 +2,31 @@
 
 from __future__ import annotations
 
-import ast
 import json
 import re
-import sys
 import tomllib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from cloudless.batch.model import MapOptions
+from cloudless.batch.software import calls, imported, wishes
 from cloudless.batch.software.missing import hint
 from cloudless.core.syntax import saved_text
 from cloudless.errors import InvalidArgument
+from cloudless.wording import listed
 
-__all__ = ["OFFICIAL_IMAGE", "Requirements", "hint", "requirements_of"]
+__all__ = ["OFFICIAL_IMAGE", "Requirements", "hint", "requirements_of", "stated_requirements"]
 
 OFFICIAL_IMAGE: Final = re.compile(r"(?:.*/)?python:(3\.[0-9]+(?:\.[0-9]+)?)\b.*")
 _BLOCK: Final = re.compile(r"^# /// script[ \t]*\n((?:#(?: .*)?\n)+?)# ///[ \t]*$", re.MULTILINE)  # PEP 723
+_PATH: Final = re.compile(r"""\bpath\s*=\s*(["'])(.*?)\1""")
 _PROJECT_FILES: Final = ("pyproject.toml", "pylock.toml", "environment.yml", "environment.yaml")
-_OTHER_LOCKS: Final = ("poetry.lock", "pdm.lock", "Pipfile.lock", "pixi.lock", "conda-lock.yml")
+_OTHER_LOCKS: Final = ("poetry.lock", "pdm.lock", "Pipfile.lock")  # uv cannot read them
+_CONDA_LOCKS: Final = ("pixi.lock", "conda-lock.yml")
 _BYTES_MAX: Final = 16 * 2**20
-_MODULES_MAX: Final = 10_000
 
 
 class Requirements(NamedTuple):
@@ -37,7 +38,13 @@ class Requirements(NamedTuple):
     programs: tuple[str, ...] = ()  # match specs of conda
     channels: tuple[str, ...] = ()
     variables: Mapping[str, str] = {}
-    is_optional: bool = False  # the user has not asked for the file, and the script may do without it
+    project: str = ""  # the text of a pyproject.toml that has `listed`, with their sources
+    constraints: tuple[str, ...] = ()  # the versions in a lock file of another tool
+    is_optional: bool = False  # a project's file that the user has not named
+    refusal: InvalidArgument | None = None  # why such a file cannot be used
+    fallbacks: tuple[tuple[str, ...], ...] = ()  # other lines to try in turn, if the packages cannot be installed
+    series: str = ""  # of the user's Python, which goes along if that of the nodes will not do
+    wishes: tuple[str, ...] = ()  # match specs that decide no result, and are left out if they cannot be had
     notes: tuple[str, ...] = ()
 
 
@@ -52,16 +59,41 @@ class _Dependencies(msgspec.Struct, rename="kebab"):
 class _CondaFile(msgspec.Struct):
     dependencies: tuple[str | dict[str, tuple[str, ...] | None], ...]
     channels: tuple[str, ...] | None = None
-    variables: dict[str, str | int | float] | None = None
 
 
-def requirements_of(script: Path | None, options: MapOptions) -> Requirements | None:
+def requirements_of(script: Path | None, options: MapOptions, command: Sequence[str] = ()) -> Requirements | None:
+    """Returns all that a command needs: what a list states or else its Python code imports, and its programs. `script`
+    is its Python script; None: look for one. Raises InvalidArgument and FailedPrecondition."""
+    made = calls.of_command(command) if command else []
+    pythons = [call for call in made if call.is_python]
+    if script is not None and not pythons:
+        pythons = [calls.Call(["python", str(script)], is_typed=True)]
+    found = _stated(script or next(filter(None, (call.script for call in pythons)), None), options)
+    has_list = found is not None or options.programs or "PATH" in options.env
+    if options.requirements is None and _takes_packages(options) and (found is None or found.is_optional):
+        found = _with_imported(found, pythons)
+    found = _with_programs(found, options)
+    wished = () if options.image else wishes.of_calls(made, only_known=bool(has_list))
+    return (found or Requirements(None, None))._replace(wishes=wished) if wished else found
+
+
+def stated_requirements(script: Path | None, options: MapOptions) -> Requirements | None:
     """Returns the requirements of the stated file or else the script, plus --with. Raises InvalidArgument."""
-    found = _requirements_in_file(Path(options.requirements)) if options.requirements else None
-    # An image is taken to have its packages, unless it is an official one of Python.
-    takes_packages = not options.image or options.python or OFFICIAL_IMAGE.fullmatch(options.image)
-    if options.requirements is None and script is not None and takes_packages:
-        found = _of_script(script)
+    return _with_programs(_stated(script, options), options)
+
+
+def _stated(script: Path | None, options: MapOptions) -> Requirements | None:
+    if options.requirements is None and script is not None and _takes_packages(options):
+        return _of_script(script)
+    return _requirements_in_file(Path(options.requirements)) if options.requirements else None
+
+
+def _takes_packages(options: MapOptions) -> bool:
+    """An image is taken to have its packages, unless it is an official one of Python."""
+    return bool(not options.image or options.python or OFFICIAL_IMAGE.fullmatch(options.image))
+
+
+def _with_programs(found: Requirements | None, options: MapOptions) -> Requirements | None:
     if not options.programs:
         return found
     found = found or Requirements(None, None)
@@ -72,14 +104,40 @@ def requirements_of(script: Path | None, options: MapOptions) -> Requirements | 
     )
 
 
+def _with_imported(project: Requirements | None, pythons: Sequence[calls.Call]) -> Requirements | None:
+    """Returns the imported packages, at the user's versions. They stand in for a project's file only if that cannot be
+    used, and the user has them all."""
+    found = imported.of_calls(pythons)
+    if project is not None and project.refusal is None:
+        return project if found.lacking else project._replace(fallbacks=(found.lines, *found.fallbacks))
+    notes = []
+    if project is not None and project.refusal is not None:
+        if found.lacking:
+            raise project.refusal
+        notes.append(f"note: items get your installed versions, because {project.refusal.message}")
+    if found.lacking:
+        what = f"the command imports {listed(found.lacking)}, which your {pythons[0].name} does not find"
+        notes.append(f"note: {what}; items get only the packages that you have, or list in a requirements.txt")
+    if not found.lines:
+        return Requirements(None, None, notes=tuple(notes)) if notes else None
+    origin, text = pythons[0].script or Path("the command"), "\n".join(found.lines).encode()
+    return Requirements(
+        origin, text, listed=found.lines, fallbacks=found.fallbacks, series=found.series, notes=tuple(notes)
+    )
+
+
 def _of_script(script: Path) -> Requirements | None:
     """Finds a script's requirements in its inline metadata, a requirements.txt, or a project file near it."""
     if block := _BLOCK.search(text_of(script)):
-        stated = _parse_dependencies(re.sub(r"(?m)^# ?", "", block[1]), f"the `# /// script` block of {script}")
+        inline = re.sub(r"(?m)^# ?", "", block[1])
+        stated = _parse_dependencies(inline, f"the `# /// script` block of {script}")
         if not all(dependency[:1].isalnum() for dependency in stated.dependencies):
             raise _refused(f"dependencies in {script} must be a list of requirements")
         if not (stated.dependencies or stated.requires_python):
             return None
+        if project := _as_project(inline, script):
+            found = Requirements(script, inline.encode(), listed=stated.dependencies, python=stated.requires_python)
+            return found._replace(project=project)
         text = "\n".join(stated.dependencies).encode() or None
         return Requirements(script, text, listed=stated.dependencies, python=stated.requires_python)
     if path := next(filter(Path.is_file, (script.with_name("requirements.txt"), Path("requirements.txt"))), None):
@@ -87,53 +145,47 @@ def _of_script(script: Path) -> Requirements | None:
     between = [parent for parent in script.parents if not script.is_absolute() and ".." not in parent.parts]
     paths = [directory / name for directory in (script.parent, *between, Path()) for name in _PROJECT_FILES]
     paths = list(filter(Path.is_file, dict.fromkeys(paths)))
-    notes = []
-    for path in paths if paths and _imports_packages(script) else ():
+    refusal = None
+    for path in paths if paths and imported.modules_of(calls.Call(["python", str(script)], is_typed=True)) else ():
         try:
             found = _requirements_in_file(path)
+            if found.origin == path:  # and not a lock beside it
+                _refuse_conda_locks(path)
         except InvalidArgument as error:
-            notes.append(f"warning: {error.message}, so it is ignored")
+            refusal = refusal or error
             continue
         if found.file or found.listed or found.programs:
             return found._replace(is_optional=True)
-    return Requirements(None, None, notes=tuple(notes)) if notes else None
+    return Requirements(None, None, is_optional=True, refusal=refusal) if refusal else None
 
 
-def _imports_packages(script: Path) -> bool:
-    """Returns whether the script or one of its local modules imports anything beyond the standard library."""
-    todo, seen = [script], set(sys.stdlib_module_names)
-    while todo and len(seen) < _MODULES_MAX:
-        for name in set(_imports(todo.pop())) - seen:
-            seen.add(name)
-            local = [*script.parent.glob(f"{name}.py"), *script.parent.glob(f"{name}/**/*.py")]
-            if not local:
-                return True
-            todo += local
-    return False
+def _as_project(inline: str, script: Path) -> str:
+    """Returns inline metadata as a pyproject.toml, if it has settings of uv. uv ignores those when it installs for a
+    script."""
+    if "uv" not in tomllib.loads(inline).get("tool", ()):
+        return ""
+    home = script.parent.absolute()
+    anchored = _PATH.sub(lambda found: f"path = {json.dumps(str(home / found[2]), ensure_ascii=False)}", inline)
+    project = f'[project]\nname = "script"\nversion = "0"\n{anchored}'
+    if "uv" not in tomllib.loads(project).get("tool", ()):
+        raise _refused(f"the settings of uv in {script} are dotted keys", "write them as a table, such as [tool.uv]")
+    return project
 
 
-def _imports(path: Path) -> Iterator[str]:
-    """Yields the top-level modules that a Python file imports, or "?" if it cannot be parsed."""
-    try:
-        nodes = list(ast.walk(ast.parse(_read(path))))
-    except (SyntaxError, ValueError, RecursionError, InvalidArgument):
-        yield "?"  # it may be for a later Python, and import anything
-        return
-    for node in nodes:
-        if isinstance(node, ast.Import):
-            yield from (alias.name.partition(".")[0] for alias in node.names)
-        elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
-            yield node.module.partition(".")[0]
+def _refuse_conda_locks(path: Path) -> None:
+    for lock in filter(Path.is_file, map(path.with_name, _CONDA_LOCKS)):
+        remedy = f"to run with other versions than it pins, use -r {path}, or -r none"
+        raise _refused(f"{lock} is a lock file that map cannot read", remedy)
 
 
 def _requirements_in_file(path: Path) -> Requirements:
     """Reads the requirements of a conda file, project, lock or list; refuses locks uv cannot read."""
+    if path.name in (*_OTHER_LOCKS, *_CONDA_LOCKS):
+        raise _refused(f"{path} is a lock file that uv cannot read", "export it as pylock.toml or requirements.txt")
     if path.suffix in (".yml", ".yaml"):
         return _requirements_in_conda_file(path)
     if path.name == "pyproject.toml":
         return _requirements_in_pyproject(path)
-    if path.name in _OTHER_LOCKS:
-        raise _refused(f"{path} is a lock file that uv cannot read", "export it as pylock.toml or requirements.txt")
     is_lock = path.name == "uv.lock" or path.suffix == ".toml"
     return Requirements(
         path, _read(path), path, python=_parse_dependencies(text_of(path), path).requires_python if is_lock else ""
@@ -152,9 +204,24 @@ def _requirements_in_pyproject(path: Path) -> Requirements:
         return locked._replace(python=locked.python or project.requires_python)
     has_packages = project.dependencies or "dependencies" in project.dynamic or "[tool.poetry" in text_of(path)
     file = path if has_packages else None
-    return Requirements(
-        path, _read(path), file, python=project.requires_python, notes=_warnings_about_ignored_locks(path)
-    )
+    pins = tuple(pin for lock in filter(Path.is_file, map(path.with_name, _OTHER_LOCKS)) for pin in _pins_in(lock))
+    text = _read(path) + "\n".join(pins).encode()
+    return Requirements(path, text, file, python=project.requires_python, constraints=pins)
+
+
+def _pins_in(lock: Path) -> Iterator[str]:
+    """Yields the versions in a lock file of Poetry, PDM or Pipenv, as the lines of a constraints file."""
+    try:
+        if lock.name == "Pipfile.lock":
+            entries = [{"name": name, **entry} for name, entry in json.loads(text_of(lock))["default"].items()]
+        else:
+            entries = tomllib.loads(text_of(lock)).get("package", ())
+        for entry in (entry for entry in entries if "version" in entry):
+            marker = entry.get("markers") or entry.get("marker")
+            marker = marker.get("main") if isinstance(marker, dict) else marker  # Poetry has one for each group
+            yield f"{entry['name']}=={entry['version'].lstrip('=')}" + (f" ; {marker}" if marker else "")
+    except (ValueError, LookupError, TypeError, AttributeError):
+        raise _refused(f"{lock} is damaged", "write it again with its tool") from None
 
 
 def _requirements_in_conda_file(path: Path) -> Requirements:
@@ -163,15 +230,18 @@ def _requirements_in_conda_file(path: Path) -> Requirements:
 
     try:
         stated = msgspec.convert(yaml.safe_load(text_of(path)), _CondaFile)
+        # As they are written: YAML would read 0123 as 83, and 1.10 as 1.1.
+        variables = yaml.load(text_of(path), yaml.BaseLoader).get("variables") or {}  # noqa: S506 - it makes only text
+        variables = msgspec.convert(variables, dict[str, str])
     except (yaml.YAMLError, msgspec.ValidationError, RecursionError) as error:
         raise _refused(f"{path} is no environment file of conda: {' '.join(str(error).split())}") from None
-    listed = [
+    lines = [
         line
         for dependency in stated.dependencies
         if isinstance(dependency, dict)
         for line in dependency.get("pip") or ()
     ]
-    included = [path.parent / found[1] for line in listed if (found := re.fullmatch(r"-r\s*(?:file:)?([^:]+)", line))]
+    included = [path.parent / found[1] for line in lines if (found := re.fullmatch(r"-r\s*(?:file:)?([^:]+)", line))]
     # Anaconda's own channels need a licence, and conda-forge has their packages.
     channels = [
         channel for channel in stated.channels or () if channel not in ("defaults", "nodefaults", "anaconda", "main")
@@ -180,18 +250,11 @@ def _requirements_in_conda_file(path: Path) -> Requirements:
     return Requirements(
         path,
         b"\0".join([text_of(path).encode(), *map(_read, included)]),
-        listed=tuple(listed),
+        listed=tuple(lines),
         programs=tuple(dependency for dependency in stated.dependencies if isinstance(dependency, str)),
         channels=tuple(channels if is_complete else [*channels, "conda-forge"]),
-        variables={name: str(value) for name, value in (stated.variables or {}).items()},
-        notes=_warnings_about_ignored_locks(path),
+        variables=variables,
     )
-
-
-def _warnings_about_ignored_locks(path: Path) -> tuple[str, ...]:
-    """Returns a warning for each unsupported lock file beside the path."""
-    found = filter(Path.is_file, map(path.with_name, _OTHER_LOCKS))
-    return tuple(f"warning: {lock} is ignored, so versions can differ from those that it pins" for lock in found)
 
 
 def _canonical(name: str) -> str:

@@ -45,7 +45,7 @@ def digests(wanted: Requirements) -> list[str]:
     if wanted.origin is None:
         return []
     home, found = wanted.origin.parent, list[str]()
-    todo = [(home, "\n".join(wanted.listed), _LOCAL)]
+    todo = [(home, "\n".join(wanted.listed), _LOCAL), (home, wanted.project, _LOCAL_IN_TOML)]
     with contextlib.suppress(OSError):
         if (file := wanted.file) is not None:
             todo.append((home, _text_of(file), _LOCAL_IN_TOML if file.suffix in _TOML else _LOCAL))

@@ -43,11 +43,12 @@ def install(
     *,
     directory: Path | None = None,
     provided: Collection[str] = (),
+    constraints: Sequence[str] = (),
     on_build: Callable[[str], None] | None = None,
     never_built: Collection[str] = (),
 ) -> bool:
-    """Fills `target` from a requirements file, a pyproject.toml, a uv.lock or a pylock.toml. Returns whether a package
-    has come from a path on this machine.
+    """Fills `target` from a requirements file, a script, a pyproject.toml, a uv.lock or a pylock.toml. Returns whether
+    a package has come from a path on this machine.
 
     Relative paths start at `directory`, by default that of the file. The distributions in `provided` are left out,
     unless the file is a lock. A package of an index that has no wheel is built only if `on_build` is given, which gets
@@ -58,7 +59,7 @@ def install(
     with tempfile.TemporaryDirectory(prefix="cloudless-uv-") as scratch:
         uv = _Uv(requirements.absolute(), (directory or requirements.parent).absolute(), Path(scratch), python)
         for _ in range(_ATTEMPTS_MAX):
-            if not (message := uv.install(target.absolute(), provided, never_built)):
+            if not (message := uv.install(target.absolute(), provided, constraints, never_built)):
                 break
             lacking = {first or second for first, second in _LACKS_WHEEL.findall(message)} - uv.built
             if _HAS_SOURCE in message and not uv.builds_any:
@@ -114,7 +115,9 @@ class _Uv:
         self.built: set[str] = set()
         self.builds_any = re.search(r"(?m)^\s*(-e|--editable)\b", content) is not None
 
-    def install(self, target: Path, provided: Collection[str], never_built: Collection[str]) -> str:
+    def install(
+        self, target: Path, provided: Collection[str], constraints: Sequence[str], never_built: Collection[str]
+    ) -> str:
         """Runs one attempt to install the requirements into `target`. Returns why it failed, or an empty string."""
         python, listed = self._python, self._requirements
         (excludes := self._scratch / "excludes.txt").write_text("\n".join(provided))
@@ -124,6 +127,9 @@ class _Uv:
         else:
             options.append("--only-binary=:all:")
         resolving = [f"--excludes={excludes}"] if provided else []
+        if constraints:
+            (pins := self._scratch / "constraints.txt").write_text("\n".join(constraints), encoding="utf-8")
+            resolving.append(f"--constraints={pins}")
         try:
             if (lock := self._lock([*options, *resolving])) is not None:
                 listed, resolving = self._scratch / "pylock.toml", []

@@ -12,8 +12,10 @@ import subprocess
 import sys
 import threading
 import time
+import venv
 import zipfile
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -21,13 +23,14 @@ from cloudless.agent.cache.contents import Allowance, ContentCache
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.artifacts import Artifacts
 from cloudless.agent.steps.batches.environment import Environment
-from cloudless.api.v1 import artifact_pb2
+from cloudless.api.v1 import artifact_pb2, control_pb2
 from cloudless.batch import definition
 from cloudless.batch.core import relocation
 from cloudless.batch.core.artifacts import Packer
 from cloudless.batch.model import MapOptions, MapResult
 from cloudless.batch.software import packages, targets
 from cloudless.batch.software.environments import Environments
+from cloudless.batch.submission import Submitter
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.host import package_tools
@@ -70,9 +73,9 @@ def _project(tmp_path, tmp_path_factory, monkeypatch):
 class Batch:
     """Builds the environment as the client does, and installs it as a node does."""
 
-    def __init__(self, *platforms, versions="", **options):
+    def __init__(self, *platforms, versions="", command=(), **options):
         self.notes, self._parts, options = [], {}, MapOptions(**options)
-        wanted = packages.requirements_of(Path("work.py"), options)
+        wanted = packages.requirements_of(None if command else Path("work.py"), options, command)
         built = Environments(options, store=self._store, note=self.notes.append)
         nodes = [{"batch.python": each, "batch.versions": versions} for each in platforms]
         built.build(wanted, targets.targets_of(nodes, options))
@@ -109,6 +112,18 @@ class Batch:
 def inline(*, python="", dependencies=()):
     fields = f"# requires-python = '{python}'\n# dependencies = {json.dumps(dependencies)}\n"
     Path("work.py").write_text(f"# /// script\n{fields}# ///\n")
+
+
+def user_has(monkeypatch, *wheels):
+    """Makes `python` that of a new virtual environment with these wheels."""
+    venv.create("mine", symlinks=True)
+    install = [package_tools.uv(), "pip", "install", "-p", "mine", "--no-index", "--no-deps", "-q"]
+    subprocess.run([*install, *(f"-f{path.parent}" for path in wheels), *map(pin_of, wheels)], check=True)
+    monkeypatch.setenv("PATH", f"{Path('mine/bin').absolute()}:{os.environ['PATH']}")
+
+
+def pin_of(path):
+    return "==".join(path.name.split("-")[:2])
 
 
 def conda_file(*dependencies, **more):
@@ -224,16 +239,139 @@ def test_a_lock_decides_the_versions_also_for_a_later_python_than_the_clients(lo
         Batch(OLD, requirements=Path("pyproject.toml"))
 
 
-def test_a_project_that_the_user_has_not_named_fails_no_command():
+def test_a_project_that_cannot_be_installed_gives_way_only_to_the_users_installed_packages(monkeypatch):
     Path("pyproject.toml").write_text("[project]\nname='p'\nversion='1'\ndependencies=['absent']")
-    Path("poetry.lock").touch()
-    notes = "\n".join(Batch(OLD).notes)
-    assert "poetry.lock is ignored" in notes
-    assert "items run without the packages of pyproject.toml" in notes
+    with pytest.raises(FailedPrecondition, match="absent"):
+        Batch(OLD)
+    Path("pixi.lock").touch()
+    with pytest.raises(InvalidArgument, match=r"pixi\.lock is a lock file"):
+        Batch(OLD)
+    user_has(monkeypatch, wheel(WHEELS, "tool"))
+    assert Batch(OLD).modules(OLD) == ["tool"]
+    Path("pixi.lock").unlink()
+    assert "note: items get your installed versions" in "\n".join(Batch(OLD).notes)
     with pytest.raises(FailedPrecondition, match="absent"):
         Batch(OLD, requirements=Path("pyproject.toml"))
     Path("tool.py").write_text("import json\n")
     assert packages.requirements_of(Path("work.py"), MapOptions()) is None
+
+
+@pytest.mark.parametrize(
+    ("lock", "text"),
+    [
+        ("poetry.lock", "[[package]]\nname='tool'\nversion='1'\n[[package]]\nname='for-tests'\nversion='1'"),
+        ("Pipfile.lock", '{"default": {"tool": {"version": "==1", "markers": "os_name == \'posix\'"}}}'),
+    ],
+)
+def test_the_lock_of_another_tool_decides_the_versions(lock, text):
+    wheel(WHEELS, "tool", "1"), wheel(WHEELS, "tool", "2")
+    Path("pyproject.toml").write_text("[project]\nname='p'\nversion='1'\ndependencies=['tool']")
+    Path(lock).write_text(text)
+    assert Batch(OLD).run(OLD, "tool") == "1 py3-none-any"
+
+
+def test_a_script_takes_a_package_from_the_source_that_it_names():
+    wheel(WHEELS, "tool", "2")
+    source = f"[tool.uv.sources]\n# tool = {{ path = '{wheel(Path('vendor'), 'tool', '1')}' }}"
+    Path("work.py").write_text(f"# /// script\n# dependencies = ['tool']\n# {source}\n# ///\n")
+    assert Batch(OLD).run(OLD, "tool") == "1 py3-none-any"
+
+
+def test_without_a_list_items_get_what_is_imported_at_the_versions_of_the_users_python(monkeypatch):
+    older = [wheel(WHEELS, "tool", requires=["base"]), wheel(WHEELS, "base"), wheel(WHEELS, "unused")]
+    user_has(monkeypatch, *older)
+    wheel(WHEELS, "tool", "2"), wheel(WHEELS, "base", "2")
+    Path("work.py").write_text("import json, helper\n")
+    Path("helper.py").write_text("import tool, nowhere\n")
+    batch = Batch(OLD, command=["python", "work.py", "{}"])
+    assert (batch.modules(OLD), batch.run(OLD, "tool; base").split()[::2]) == (["base", "tool"], ["1", "1"])
+    assert "imports nowhere, which your python does not find" in batch.notes[0]
+    for command in (["tool {} | wc"], ["python", "-m", "tool"], ["python3", "-c", "import os, tool.x as y"]):
+        wanted = packages.requirements_of(None, MapOptions(), command)
+        assert (wanted.listed, wanted.wishes) == (("base==1", "tool==1"), ())
+
+
+def test_a_special_build_is_used_if_it_can_be_had(monkeypatch):
+    user_has(monkeypatch, wheel(Path("elsewhere"), "tool", "1+cpu"), wheel(Path("elsewhere"), "torch", "2+cpu"))
+    wheel(WHEELS, "tool", "1")
+    assert Batch(OLD).run(OLD, "tool") == "1 py3-none-any"
+    wheel(WHEELS, "tool", "1+cpu")
+    Path("nodes").rename("earlier")
+    assert Batch(OLD).run(OLD, "tool") == "1+cpu py3-none-any"
+    wanted = packages.requirements_of(None, MapOptions(), ["python", "-m", "torch"])
+    assert wanted.listed == ("--find-links https://download.pytorch.org/whl/cpu/torch/", "torch==2+cpu")
+    assert wanted.fallbacks == (("torch==2",),)
+
+
+def test_the_variables_of_a_conda_file_stay_as_they_are_written():
+    Path("environment.yml").write_text("dependencies: [show]\nvariables: {ZIP: 0123, VERSION: 1.10, ANSWER: no}")
+    wanted = packages.requirements_of(None, MapOptions(requirements=Path("environment.yml")))
+    assert wanted.variables == {"ZIP": "0123", "VERSION": "1.10", "ANSWER": "no"}
+
+
+@pytest.fixture
+def programs_of_user(monkeypatch):
+    """The user has node 20, `installed`, and in the home directory `mine`. conda-forge is a local directory."""
+    for path, line in (("system/node", "v20.1.0"), ("system/installed", ""), ("home/mine", "")):
+        Path(path).parent.mkdir(exist_ok=True)
+        Path(path).write_text(f"#!/bin/sh\necho {line}\n")
+        Path(path).chmod(0o755)
+    monkeypatch.setenv("PATH", f"{Path('system').absolute()}:{Path('home').absolute()}")
+    monkeypatch.setenv("HOME", str(Path("home").absolute()))
+    Path("project").mkdir()
+    monkeypatch.chdir("project")
+    monkeypatch.setenv("CONDA_CHANNEL_ALIAS", Path.cwd().as_uri())
+
+
+@pytest.mark.usefixtures("programs_of_user")
+@pytest.mark.parametrize(
+    ("command", "expected"),
+    [
+        (["sort", "{}"], ""),
+        (["A=1 timeout 5s ffprobe {} 2>&1 | jq . >out; cd x && mine"], "ffmpeg jq"),
+        (["f() { echo a; }; f; for x in a b; do pandoc $x; done"], "pandoc"),
+        (["./job.js", "{}"], "nodejs=20"),
+        (["bash", "job.sh"], "imagemagick installed"),
+        (["env", "Rscript", "--vanilla", "job.R"], "r-base r-data.table r-jsonlite"),
+        (["python3.12", "-c", "1"], "python 3.12.*"),
+    ],
+)
+def test_the_programs_of_a_command_are_found(command, expected):
+    Path("job.js").write_text("#!/usr/bin/env node\n")
+    Path("job.sh").write_text("# it's sox\nif true; then\n  x=$(convert a \\\n b)\nfi\ninstalled; unknown; mine\n")
+    Path("job.R").write_text("library(data.table)\n# library(old)\njsonlite::toJSON(tools::md5sum(x))")
+    wanted = packages.requirements_of(None, MapOptions(), command)
+    assert (" ".join(wanted.wishes) if wanted else "") == expected
+    assert not (wanted and wanted.text)
+    assert packages.requirements_of(None, MapOptions(image="mine:1"), command) is None
+
+
+@pytest.mark.usefixtures("programs_of_user")
+def test_a_program_goes_along_unasked_and_no_node_loses_its_items_for_one_that_cannot():
+    for version in ("20.5", "22.1"):
+        conda_package(Path("conda-forge"), "nodejs", {"bin/node": f"#!/bin/sh\necho {version}"}, version=version)
+    batch = Batch(OLD, TERMUX, command=["node", "a.js"])
+    assert (batch.run(OLD, "node"), batch.run(TERMUX, "echo runs")) == ("20.5", "runs")
+    batch = Batch(OLD, command=["node a.js | installed"])
+    Path("nodes").rename("earlier")
+    assert batch.run(OLD, "node") == "20.5"
+    assert "note: installed does not go along: conda-forge has no package installed" in batch.notes[-1]
+
+
+@pytest.mark.usefixtures("programs_of_user")
+def test_a_program_that_an_item_lacked_is_added_once_and_only_if_the_user_has_it():
+    for name in ("installed", "mine", "strange"):
+        conda_package(Path("conda-forge"), name, {f"bin/{name}": ""})
+    nodes = control_pb2.ListNodesResponse()
+    nodes.nodes.add().node.device.features.add(name="batch.python", detail=OLD)
+    remote, supply = Mock(call=Mock(return_value=nodes)), Mock()
+    submitter = Submitter(
+        remote, BatchCommand(), None, None, MapOptions(), bucket="", activity=print, note=print, supply=supply
+    )
+    assert not submitter.prepare()[0].programs
+    answers = [submitter.add_programs([name]) for name in ("mine", "strange", "installed", "installed", "node")]
+    assert answers == [False, False, True, False, False]
+    assert list(submitter.prepare()[0].programs) == [OLD]
 
 
 def test_a_package_without_a_wheel_is_built_only_if_it_is_pure_python():
@@ -423,7 +561,7 @@ NO_FILE = "FileNotFoundError: [Errno 2] No such file or directory: 'pdftotext'"
         ("job.sh: line 2: convert: command not found", "--with imagemagick "),
         ("/usr/bin/env: 'Rscript': No such file or directory", "--with r-base "),
         (SUBPROCESS + NO_FILE, "--with poppler "),
-        ("ModuleNotFoundError: No module named 'PIL'", "list pillow in a requirements.txt"),
+        ("ModuleNotFoundError: No module named 'PIL'", "install pillow here, or list it in a requirements.txt"),
         (NO_FILE, ""),
         ("lookup: error: not found", ""),
     ],

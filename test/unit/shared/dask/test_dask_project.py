@@ -122,4 +122,4 @@ def test_scikit_learn_gets_no_warning_filter_that_a_worker_could_not_unpickle():
 
 def test_the_providers_of_modules_are_those_that_python_finds():
     wanted = {name: set(owners) for name, owners in metadata.packages_distributions().items() if name.isidentifier()}
-    assert {name: set(owners) for name, owners in requirements._providers(wanted).items()} == wanted
+    assert {name: set(owners) for name, owners in requirements.Installation().providers(wanted).items()} == wanted
