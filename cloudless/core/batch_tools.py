@@ -8,6 +8,6 @@ _NAMES: Final = """
     sh bash [ awk base64 basename bc bzip2 cat chmod cksum cmp comm cp cut date dd df diff dirname du echo env expr
     factor false find fold grep gunzip gzip head hostname id join ln ls md5sum mkdir mkfifo mktemp mv nl nproc od
     paste printenv printf pwd readlink realpath rev rm rmdir sed seq sha1sum sha256sum sha512sum shuf sleep sort split
-    stat tac tail tar tee test timeout touch tr true truncate uname uniq wc xargs xz yes zcat
+    stat tac tail tar tee test timeout touch tr true truncate uname uniq wc which xargs xz yes zcat
 """
 TOOLS: Final = tuple(_NAMES.split())

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
+from cloudless.testing import conda_mirror
 from cloudless.testing.fabric import BOX, require_containerd, running_fabric
 from cloudless.testing.phones import Phone, phone
 from cloudless.testing.rootless import RootlessNode, rootless_node
@@ -22,7 +23,9 @@ class Pool(NamedTuple):
     phone: Phone
 
     def start(self, *arguments: str, **options: Any) -> subprocess.Popen[str]:
-        environment = os.environ | {"CLOUDLESS_CONFIG": str(self.fabric.context_file)} | options.pop("env", {})
+        # Tests have no network, and a look-up of a command's program at conda-forge would wait for it.
+        environment = {"CONDA_CHANNEL_ALIAS": conda_mirror.DIRECTORY.as_uri(), **os.environ}
+        environment |= {"CLOUDLESS_CONFIG": str(self.fabric.context_file)} | options.pop("env", {})
         pipes: dict[str, Any] = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
         program = self.fabric.programs / "cloudlessctl"
         return subprocess.Popen([program, "map", *arguments], env=environment, text=True, **pipes, **options)

@@ -16,12 +16,12 @@ from rattler.index import index_fs
 
 from cloudless.testing.missing import missing
 
-_DIRECTORY: Final = (Path(__file__).resolve().parents[2] / "build" / "conda-mirror").resolve()
+DIRECTORY: Final = (Path(__file__).resolve().parents[2] / "build" / "conda-mirror").resolve()
 
 
 def alias() -> str:
     """Returns the value of CONDA_CHANNEL_ALIAS."""
-    return _DIRECTORY.as_uri() if _DIRECTORY.exists() else missing("the copy of conda-forge that scripts/setup makes")
+    return DIRECTORY.as_uri() if DIRECTORY.exists() else missing("the copy of conda-forge that scripts/setup makes")
 
 
 async def _fill(channel: Path) -> None:
@@ -32,7 +32,7 @@ async def _fill(channel: Path) -> None:
     await index_fs(channel, write_shards=False)
 
 
-if __name__ == "__main__" and not _DIRECTORY.exists():
-    shutil.rmtree(unfinished := _DIRECTORY.with_suffix(".new"), ignore_errors=True)
+if __name__ == "__main__" and not DIRECTORY.exists():
+    shutil.rmtree(unfinished := DIRECTORY.with_suffix(".new"), ignore_errors=True)
     asyncio.run(_fill(unfinished / "conda-forge"))
-    unfinished.rename(_DIRECTORY)
+    unfinished.rename(DIRECTORY)

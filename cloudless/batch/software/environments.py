@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import re
 import shutil
@@ -130,8 +129,13 @@ class Environments:
             return self._programs(wanted._replace(programs=(*wanted.programs, *specs)), python)
 
         for specs in dict.fromkeys((tuple(wishes), tuple(wishes.values()))) if wishes else ():
-            with contextlib.suppress(FailedPrecondition):
+            try:
                 found = fetched(specs)
+            except FailedPrecondition as error:
+                if error.reason == "ToolMissing" or error.remedy == programs.NOT_REACHED:
+                    self._note(f"note: nodes need their own programs: {error.message.splitlines()[0]}")
+                    return None
+            else:
                 self.granted.update(wishes)
                 return found
         kept: dict[str, str] = {}

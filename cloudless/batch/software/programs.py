@@ -23,6 +23,7 @@ from cloudless.host import caches, package_tools
 from cloudless.host.python_packages.interpreter import Interpreter
 
 _SUBDIRS: Final = {"x86_64": "linux-64", "aarch64": "linux-aarch64", "ppc64le": "linux-ppc64le"}
+NOT_REACHED: Final = "check the network, and the free space in your cache directory"  # the remedy of a failed download
 _AT_ONCE: Final = 6
 _UNUSED_S_MAX: Final = 30 * 86_400
 _MESSAGE_CHARS_MAX: Final = 1200
@@ -159,7 +160,7 @@ def _failure(error: Exception, specs: Sequence[str], node: Interpreter) -> Faile
     """Returns a BuildFailed error with a remedy for a failed solve or download, without credentials."""
     cause = _CREDENTIALS.sub("", str(error).strip())[:_MESSAGE_CHARS_MAX]
     what = f"cannot fetch {_CREDENTIALS.sub('', ', '.join(specs))[:200]} for {node.machine}: {cause}"
-    remedy = "check the network, and the free space in your cache directory"
+    remedy = NOT_REACHED
     if type(error).__name__ == "SolverError":
         remedy = "look up the package's name and versions at conda-forge.org/packages, or name an image that has it"
     if absent := re.search(r"because of: No candidates were found for (.+?)( \*)?\.$", cause, re.MULTILINE):
