@@ -193,6 +193,7 @@ def own(
 
     While you run a batch, your own machines may read any of your files, and get your exported variables. By default,
     only they run Dask's workers. The answer is the label cloudless.dev/own, and holds for all users of the fabric.
+    A change stops the items that run on the node, as `delete replica` does.
 
     \b
     cloudlessctl node own desk pi-1

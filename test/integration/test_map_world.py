@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from cloudless.testing.waiting import until
+
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("map"), pytest.mark.timeout(600)]
 
 WORLD = {"TZ": "Asia/Tokyo", "LC_ALL": "de_DE.UTF-8", "RATE": "one and a half"}
@@ -41,3 +43,15 @@ def test_variables_are_sealed_reach_no_lent_node_and_end_with_the_batch(pool):
     (result,) = Path("out").glob("*/stdout")
     assert result.read_text().splitlines() == ["09", "ä b C", "9"]
     assert ".variables" not in json.dumps(pool.fabric.get("secrets"))
+
+
+def test_a_node_that_becomes_ones_own_gets_the_variables_of_a_running_batch(pool):
+    arguments = "-l", "node=server", "-N0", "--results", "out", "--", "env | grep ^RA.E= || sleep 600"
+    pool.fabric.ctl("node", "own", "server", "--no")
+    try:
+        pool.map("--detach", *arguments, stdin="a\n", env=WORLD)
+        until(lambda: " Ready " in pool.fabric.ctl("get", "replicas").stdout, timeout_s=60)
+    finally:
+        pool.fabric.ctl("node", "own", "server")
+    pool.map(*arguments, stdin="a\n", env=WORLD, timeout_s=120)
+    assert [each.read_text() for each in Path("out").glob("*/stdout")] == ["RATE=one and a half\n"]

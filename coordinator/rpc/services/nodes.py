@@ -24,8 +24,10 @@ from cloudless.coordinator.volumes.core.inventory import holds_data, volumes_on
 from cloudless.coordinator.volumes.core.standbys import is_last_resort
 from cloudless.coordinator.workflows.core import image_copies
 from cloudless.coordinator.workloads.core.gpu_claims import claims_on
+from cloudless.coordinator.workloads.core.replica_deletion import deletion_plan
 from cloudless.coordinator.workloads.core.views import node_reserved
 from cloudless.core.model import Node, Taint
+from cloudless.core.nodes.own_machines import is_own
 from cloudless.errors import FailedPrecondition, ResourceExhausted
 from cloudless.machine import machine_id_of
 from cloudless.resources.volume.model import VolumePhase
@@ -101,8 +103,13 @@ class Nodes(NetworkProbes):
         refuse_violations(node_violations(update))
         if not request.erase_data and not self._backend.remembers():
             await refuse_erasure(self._backend, update)
+        before = self._backend.state.nodes.get(request.id)
         await self._backend.write(update)
         state = self._backend.state
+        if before and (after := state.nodes.get(request.id)) and is_own(before) != is_own(after):
+            for replica in list(state.replicas_on(after.id)):  # a batch's container gets its variables when it starts
+                if (spec := state.spec_of(replica)) and spec.batch and not replica.stopping:
+                    await self._backend.write(deletion_plan(state, replica), suffix=f"/{replica.id}")
         # The update succeeded, even if the node has been removed since.
         return pb.UpdateNodeResponse(node=self._view(state, state.nodes.get(request.id) or Node(request.id)))
 
