@@ -10,6 +10,7 @@ from cloudless.batch import own_nodes
 from cloudless.batch.remote import Remote
 from cloudless.core.model import DeviceInfo, Feature, Node, Role
 from cloudless.core.nodes import own_machines
+from cloudless.ctl.commands.machine import roles
 
 
 @pytest.fixture(autouse=True)
@@ -58,3 +59,11 @@ def test_this_computer_is_known_by_its_certificate(ctl, tmp_path):
     (identity := tmp_path / ".local/state/cloudless-agent/agent/identity").mkdir(parents=True)
     (identity / "credentials.json").write_text(json.dumps({"certificate_chain": certificate * 2}))
     assert settle(ctl, None) == ["n2"]
+
+
+def test_a_repeated_installation_marks_only_a_node_without_an_answer(ctl):
+    ctl.control.add_node("n1")
+    ctl.control.add_node("n2", labels=own_machines.label_for(own=False))
+    for name in ("n1", "n2"):
+        roles.mark_own(ctl.app(), name)
+    assert shown(ctl) == ["yes", "no"]
