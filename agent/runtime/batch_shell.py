@@ -6,7 +6,8 @@ group, so that the runtime stops and freezes them with it. What an item leaves r
 files: stderr, and descriptor 9, which survives a redirection of that. All are killed at once, because a script whose
 child has died would go on. `cat` reads /proc, because `read` takes seconds for that under proot.
 
-Nothing collects what an item writes outside its directory. The loop lists in `strays` what has changed meanwhile in the
+A slot with a mounted view has a loop of its own, which reads the pipe `queueSLOT`. For items with stand-ins, nothing
+collects what they write outside the view. The first loop lists in `strays` what has changed meanwhile in the
 places where the container lets it write. Some shells compare only the seconds of times, so for a name that was not
 `present` at the start, the same time counts as later.
 
@@ -32,18 +33,19 @@ DIRECTORY_VARIABLE: Final = "CLOUDLESS_BATCH"
 QUEUE: Final = "queue"
 DONE: Final = "done"
 USER: Final = "user"  # an empty file of the loop, whose owner is the user that items run as
+VIEW: Final = "view"  # with the number of a slot, the directory of its stand-ins
 STRAYS: Final = "strays"
 INTERRUPTED: Final = "interrupted"  # the status of an item that ran when the container ended
 
-_LOOP: Final = r"""
+_BEGIN: Final = r"""
 trap 'exit 0' TERM INT
 cd "$CLOUDLESS_BATCH" || exit
 exec 3<>queue 4<>done
-: >user
 export TMPDIR="${TMPDIR:-/tmp}"
 for item in i*; do
   if [ -e "$item/pid" ] && [ ! -s "$item/status" ]; then echo interrupted >"$item/status"; echo "$item" >&4; fi
 done
+: >user
 can_write() { [ -n "$1" ] && mkdir "$1/.cloudless-$$" && rmdir "$1/.cloudless-$$"; } 2>/dev/null
 set --
 for place in "$TMPDIR" /tmp /var/tmp "${HOME%/}"; do
@@ -53,12 +55,14 @@ done
 if can_write /; then set -- "$@" ""; fi
 present=
 for place; do present="$present $(echo "$place"/*) "; done
+"""
+_LOOP: Final = r"""
 list_strays() {
   for place; do
     if [ -n "$place" ] && [ "$item/status" -nt "$place" ]; then continue; fi
     for left in "$place"/*; do
       case "$left" in /dev | /etc | /proc | /run | /sys | /tmp | /var | "$HOME") continue ;; esac
-      case "${left##*/}" in i[0-9]*-*-* | queue | done | spares | cache | project | user | cloudless) continue ;; esac
+      case "${left##*/}" in i[0-9]*-*-* | view[0-9]* | queue* | done | spares | cache | user | cloudless) continue; esac
       case "$present" in
       *" $left "*) [ "$left" -nt "$item/status" ] ;;
       *) [ -O "$left" ] && [ ! "$left" -ot "$item/status" ] ;;
@@ -96,9 +100,9 @@ while :; do
       echo $status >>"$item/status"
       echo "$item" >&4
     } 2>/dev/null &
-    echo $! >"$item/pid"
+    echo $! $CLOUDLESS_SLOT >"$item/pid"
   elif [ "$verb" = stop ] && [ ! -s "$item/status" ]; then
-    if read -r pid <"$item/pid"; then (end_processes "$pid"); fi 2>/dev/null
+    if read -r pid _ <"$item/pid"; then (end_processes "$pid"); fi 2>/dev/null
     echo 137 >"$item/status"
     echo "$item" >&4
   fi
@@ -109,17 +113,35 @@ done
 
 def with_loop(container: Container) -> Container:
     """Returns the container with the batch loop as its program. Applies before the runtime is chosen."""
-    words = ("sh", "-c", _LOOP, "cloudless-batch")
+    words = ("sh", "-c", _BEGIN + _LOOP, "cloudless-batch")
     command, process = (words if container.image else ()), (words if container.process else ())
     return replace(container, command=command, process=process, args=(), substitution=None)
 
 
-def open_pipe(directory: int, name: str) -> int:
-    """Opens a named pipe for reading and writing, so that neither end waits for the other. Raises OSError if the
+def slot_command(slot: int) -> tuple[str, ...]:
+    """Returns the command that leaves a loop for the slot, which has its pipe open by then."""
+    begin = f'cd "$CLOUDLESS_BATCH" || exit; exec 3<>{QUEUE}{slot} 4<>done </dev/null >/dev/null 2>&1'
+    return "sh", "-c", f"{begin}; ({_LOOP}) &", "cloudless-batch"
+
+
+def tell_slot(directory: int, slot: int, line: str) -> bool:
+    """Writes to the loop of a slot, and returns False if that has ended."""
+    try:
+        pipe = open_pipe(directory, f"{QUEUE}{slot}", os.O_WRONLY)
+        try:
+            return os.write(pipe, line.encode()) == len(line)
+        finally:
+            os.close(pipe)
+    except OSError:
+        return False
+
+
+def open_pipe(directory: int, name: str, flags: int = os.O_RDWR) -> int:
+    """Opens a named pipe, by default for both ends, so that neither waits for the other. Raises OSError if the
     replica has replaced it."""
     if not stat.S_ISFIFO(os.stat(name, dir_fd=directory, follow_symlinks=False).st_mode):
         raise OSError(errno.EINVAL, f"{name} is no pipe")
-    pipe = os.open(name, os.O_RDWR | os.O_NONBLOCK | os.O_NOFOLLOW, dir_fd=directory)
+    pipe = os.open(name, flags | os.O_NONBLOCK | os.O_NOFOLLOW, dir_fd=directory)
     if not stat.S_ISFIFO(os.fstat(pipe).st_mode):
         os.close(pipe)
         raise OSError(errno.EINVAL, f"{name} is no pipe")
@@ -130,13 +152,24 @@ def make_pipes(path: Path) -> None:
     """Creates the pipes `queue` and `done` in the directory, writable for all. Idempotent. Raises OSError."""
     with opened(path, os.O_RDONLY | os.O_DIRECTORY) as directory:
         for name in (QUEUE, DONE):
-            with contextlib.suppress(FileExistsError):
-                os.mkfifo(name, dir_fd=directory)
-            pipe = open_pipe(directory, name)
-            try:
-                os.fchmod(pipe, 0o666)  # the container may run as any user
-            finally:
-                os.close(pipe)
+            _make_pipe(directory, name)
+
+
+def make_slot_pipe(directory: int, slot: int) -> None:
+    """Creates a new pipe for a slot, so that no earlier loop reads from it."""
+    with contextlib.suppress(FileNotFoundError):
+        os.unlink(f"{QUEUE}{slot}", dir_fd=directory)
+    _make_pipe(directory, f"{QUEUE}{slot}")
+
+
+def _make_pipe(directory: int, name: str) -> None:
+    with contextlib.suppress(FileExistsError):
+        os.mkfifo(name, dir_fd=directory)
+    pipe = open_pipe(directory, name)
+    try:
+        os.fchmod(pipe, 0o666)  # the container may run as any user
+    finally:
+        os.close(pipe)
 
 
 def interpreter() -> str:

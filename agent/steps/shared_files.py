@@ -9,7 +9,7 @@ import stat
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from cloudless.archive.packing import Packer
+from cloudless.archive.packing import DEPTH_MAX, Packer
 from cloudless.errors import InvalidArgument
 from cloudless.host.trees import remove_tree
 
@@ -38,18 +38,43 @@ def entered(parent: int, *names: str, make: bool = False) -> Iterator[int]:
 
 
 @contextlib.contextmanager
-def regular(parent: int, name: str) -> Iterator[int]:
-    """Opens a file for reading, and raises FileNotFoundError unless it is regular and has one link. Opening a device
-    can have an effect, and a hard link could be to a file that the replica cannot read."""
+def opened_file(parent: int, name: str) -> Iterator[int]:
+    """Opens a file for reading, and raises FileNotFoundError unless it is regular. Opening a device can have an
+    effect."""
     if not stat.S_ISREG(os.stat(name, dir_fd=parent, follow_symlinks=False).st_mode):
         raise FileNotFoundError(name)
     file = os.open(name, _READ, dir_fd=parent)
     try:
-        if not stat.S_ISREG((status := os.fstat(file)).st_mode) or status.st_nlink > 1:
+        if not stat.S_ISREG(os.fstat(file).st_mode):
             raise FileNotFoundError(name)
         yield file
     finally:
         os.close(file)
+
+
+@contextlib.contextmanager
+def regular(parent: int, name: str) -> Iterator[int]:
+    """Opens a regular file that has one link. A hard link could be to a file that the replica cannot read."""
+    with opened_file(parent, name) as file:
+        if os.fstat(file).st_nlink > 1:
+            raise FileNotFoundError(name)
+        yield file
+
+
+def walk(top: int, *, beyond: int = 0) -> Iterator[tuple[str, os.stat_result]]:
+    """Yields the path from `top`, with a leading slash, and the lstat of all below it, each directory before its
+    contents. Raises InvalidArgument for too deep a tree, or one with too many entries `beyond` a number."""
+
+    def fail(error: OSError) -> None:
+        raise error
+
+    left = beyond + RESULT_FILES_MAX
+    for at, directories, files, directory in os.fwalk(dir_fd=top, onerror=fail):
+        if (left := left - len(directories) - len(files)) < 0 or at.count("/") > DEPTH_MAX:
+            what = f"it wrote more than {RESULT_FILES_MAX:,} files or {DEPTH_MAX} levels of directories"
+            raise InvalidArgument(f"{what}; write temporary files to $TMPDIR", reason="InvalidFiles")
+        for name in (*directories, *files):
+            yield f"{at}/{name}"[1:], os.stat(name, dir_fd=directory, follow_symlinks=False)
 
 
 def remove(parent: int, name: str) -> None:

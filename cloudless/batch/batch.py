@@ -6,35 +6,34 @@ import contextlib
 import dataclasses
 import functools
 import os
-import socket
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
 from cloudless.api.call import Call
-from cloudless.batch import definition, hints, runs, state, submission
+from cloudless.batch import definition, hints, identity, own_nodes, revisions, runs, state, submission, world
 from cloudless.batch.core import batches
-from cloudless.batch.core.batch_files import VIEW_ROOT
 from cloudless.batch.core.invocation import Invoker
 from cloudless.batch.driver import Driver
-from cloudless.batch.files import own_files, paths, payload, trees
+from cloudless.batch.files import named, paths, trees, view
+from cloudless.batch.files.access import SCRIPT_BYTES_MAX, variables_in
+from cloudless.batch.files.answers import Answers
+from cloudless.batch.files.project import Project
 from cloudless.batch.inbox import Inbox
-from cloudless.batch.items.inputs import Given, Input, inputs_of
+from cloudless.batch.items.inputs import Given, Input, inputs_of, relative_path
 from cloudless.batch.model import MapOptions, MapSummary, Observer
+from cloudless.batch.outputs import merge_log
 from cloudless.batch.outputs.collection import Collector
 from cloudless.batch.outputs.merge import Merger
 from cloudless.batch.outputs.merge_journal import ABSENT, MergeJournal
 from cloudless.batch.outputs.results import Results
-from cloudless.batch.pages import Planned
 from cloudless.batch.planning import Planner, digest
 from cloudless.batch.remote import Remote
 from cloudless.batch.software import packages
-from cloudless.batch.state import STATE
 from cloudless.batch.transfer.contents import Catalogue
 from cloudless.batch.transfer.supply import Supply
 from cloudless.core.batch import BATCH_LABEL
-from cloudless.core.replacing import replace
-from cloudless.core.spec import BatchCommand
+from cloudless.core.nodes.own_machines import OWN_SELECTOR
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.wording import counted, listed
 
@@ -53,55 +52,62 @@ def run(
     Raises CloudlessError, and OSError for a local file."""
     _check(command, options)
     state.remove_old_failures()
-    catalogue = Catalogue()
-    form = [options.form, options.columns] if options.form else []
-    settings = options.image, dict(options.env), sorted(options.secrets)
-    # What a merged command has written becomes a part of its next call's files, so those cannot decide its name.
-    recipe = digest(command, *settings, *form, os.getcwd())
-    name = _name(recipe, "merge")
+    merge_log.recover()
+    catalogue, recipe = Catalogue(), identity.recipe_of(command, options)
     with contextlib.ExitStack() as stack:
-        merged = None
+        merged, is_visible = None, view.Visibility([*options.exclude, *([results] if results else [])])
         if options.merge:  # not under the batch's name, which changes with the host name of a laptop
             merged = stack.enter_context(contextlib.closing(MergeJournal(state.directory_of(f"merge-{recipe[:16]}"))))
-        items = [own_files.placed(item, options) for item in _inputs(given, merged, observer)]
-        inputs, is_visible = set(own_files.input_paths(items)), visibility(options, results, merged)
-        with_common = dataclasses.replace(options, include=[*options.include, *own_files.common_paths(items)])
-        sent = payload.payload_of(command, with_common, inputs=inputs, is_visible=is_visible)
-        requirements, each = packages.requirements_of(sent.script, options), _command_of(sent, options)
-        invoker = Invoker(each)
+            is_visible.is_hidden_output = merged.is_made  # so that the keys of a repeat are those of the first run
+        items = list(map(_as_typed, _inputs(given, merged, observer)))
+        sent = named.command_of(
+            command, list(options.env.values()), options.include, is_visible, has_image=bool(options.image)
+        )
+        requirements = packages.requirements_of(sent.script, options, command)
+        invoker = Invoker(definition.command_of(sent.words, options))
         for item in items:
             invoker.check(item.text, item.rows)
+        owns = list(map(named.Finder(invoker, sent, is_visible).own, items))
         stored = None if results is None else stack.enter_context(contextlib.closing(Results(results)))
         journal = merged.journal if merged else stored.journal if stored else None
-        digest_of = functools.cache(trees.digest_of) if journal is None else journal.digest
-        # Only what decides the results, so that a repeat with other limits or nodes goes on with the same batch.
-        rest = *settings, requirements and requirements.text, *form
+        digest_of = trees.digest_of if journal is None else journal.digest
+        project, access = view.opened(
+            [sent.named, *owns], is_visible, catalogue, has_image=bool(options.image), digest_of=digest_of
+        )
+        items = [_within_view(item, project, options) for item in items]
+        shared = {path: digest_of(path) for path in sent.named.files if project.is_users(paths.in_view(path))}
+        variables = _variables_read(sent.words, shared, options)
         behind = _requirement_file_digests(requirements)
-        work, as_0_3 = digest(*sent.identity(digest_of), *rest, *behind), False
-        if results is not None and stored is not None and stored.journal.is_of_0_3 and merged is None:
-            earlier = digest(*sent.identity(digest_of, as_0_3=True), *rest)
-            if as_0_3 := _name(earlier, os.path.abspath(results)) == stored.journal.batch:
-                work = earlier
-        shared = {path: digest_of(path) for path in sent.tree.files.values()}
+        behind += revisions.changed(send, namespace, options, journal.directory if journal else None)
+        listing, around = (
+            requirements.text if requirements else None,
+            digest(world.settings(options), [os.fsencode(os.environ[name]) for name in variables]),
+        )
+        whole = identity.Work(
+            command=sent.words, options=options, files=shared, packages=(listing, behind), world=around
+        )
+        work = whole.key(None if merged else stored, {path for own in owns for path in own.files}, digest_of)
         if merged is not None:
-            merged.begin(work, shared, digest(requirements and requirements.text, *behind))
+            merged.begin(work, shared, digest(listing, *behind), around)
+            name = identity.name_of(recipe, "merge")
         else:
-            name = _name(work, os.path.abspath(results) if results else [os.getcwd(), *(item.name for item in items)])
+            name = identity.name_of(
+                work, os.path.abspath(results) if results else [os.getcwd(), *(item.name for item in items)]
+            )
         if journal is None:  # two clients would take each other's results, and one's options would be ignored
             on_busy = functools.partial(_before_waiting, options, observer)
             stack.enter_context(state.exclusively(digest(namespace, name), on_wait=on_busy))
         planned, known = Planner(
             work=work,
-            finder=own_files.Finder(invoker, sent, inputs, is_visible, keeps_links=options.merge),
-            digest_of=digest_of,
+            project=project,
             is_numbered=invoker.is_numbered,
-            as_0_3=as_0_3,
             results=stored,
             merged=merged,
             options=options,
             observer=observer,
-        ).plan(items)
-        _note_directories(planned, observer)
+        ).plan(items, owns)
+        if merged is not None:
+            is_visible.is_hidden_output = merged.made_by({plan.item.name for plan in planned}).__contains__
         summary = MapSummary(name, len(items), earlier=len(items) - len(planned))
         observer.planned(items, [plan.item.number for plan in planned])
         inbox = Inbox(state.inbox_of(name, journal.directory if journal else None), is_durable=options.at_most_once)
@@ -110,10 +116,13 @@ def run(
         supply = Supply(remote, catalogue, on_demand=not options.detach, listens=options.direct)
         stack.callback(supply.close)
         summary.traffic = remote.traffic
+        own = own_nodes.settle(remote, observer, options.node_selector)
+        access.has_own, options = bool(own), _with_nodes_for(variables, options, has_own=bool(own))
+        supply.answers = Answers(project, access, supply.add, world.withheld_names(options))
         submitter = submission.Submitter(
             remote,
-            each,
-            functools.partial(_archive, sent, shared, supply, observer) if sent.tree or sent.warnings else None,
+            view.command_in(project.layout, definition.command_of(sent.words, options), has_image=bool(options.image)),
+            functools.partial(supply.answers.for_all, sent.named),
             requirements,
             options,
             bucket=next((item.stored.bucket for item in items if item.stored), ""),
@@ -121,10 +130,8 @@ def run(
             note=observer.note,
             supply=supply,
         )
-        merger = None if merged is None else Merger(merged, sent, invoker, options.existing, inputs)
-        collector = Collector(
-            remote, stored, merger, summary, observer, has_image=bool(options.image), absolute_path=sent.absolute_path
-        )
+        merger = None if merged is None else Merger(merged, project, sent.named, options.existing)
+        collector = Collector(remote, stored, merger, summary, observer, project=project, own_nodes=own)
         stack.callback(collector.close)
         batch = Driver(remote, supply, submitter, collector, summary, observer, options, planned=planned, known=known)
         if stored is not None:
@@ -139,8 +146,7 @@ def run(
         except KeyboardInterrupt:
             batch.hand_over(is_interrupted=True)
             raise
-    has_results = journal is not None and options.existing == "refuse" and bool(summary.succeeded or summary.earlier)
-    summary.hint = hints.after(summary.failed, sent, options, has_results=has_results)
+    summary.hint = hints.after(summary.failed, options)
     return summary
 
 
@@ -170,11 +176,6 @@ def _requirement_file_digests(requirements: packages.Requirements | None) -> lis
     return requirement_files.digests(requirements)
 
 
-def _name(work: str, place: object) -> str:
-    """Returns the batch's name, derived from its work, this machine's host name and `place`."""
-    return "map-" + digest(work, socket.gethostname(), place)[:10]
-
-
 def _inputs(given: Iterable[Given], merged: MergeJournal | None, observer: Observer) -> list[Input]:
     """Returns the items, without files that this command made or deleted earlier, which a pattern or list may still
     name. Raises InvalidArgument for inputs in several buckets."""
@@ -190,8 +191,11 @@ def _inputs(given: Iterable[Given], merged: MergeJournal | None, observer: Obser
 
     items = inputs_of(value for value in given if not isinstance(value, Path) or is_input(value))
     if merged is not None and merged.writes:
-        values = ([Path(row[0]) for row in item.rows if row] for item in items)
-        items = [item for item, own in zip(items, values, strict=True) if not own or any(map(is_input, own))]
+        verdicts = [{is_input(Path(row[0])) for row in item.rows if row} for item in items]
+        if {True, False} in verdicts:
+            what = f"an item would get {skipped[0]}, which this command has made or deleted, with other inputs"
+            raise InvalidArgument(what, reason="BadInput", remedy="name only the inputs")
+        items = [item for item, verdict in zip(items, verdicts, strict=True) if False not in verdict]
     if skipped:
         what = f"{counted(len(skipped), 'file')} that this command has made or deleted, such as {skipped[0]}"
         observer.note(f"note: the inputs are without {what}")
@@ -200,53 +204,42 @@ def _inputs(given: Iterable[Given], merged: MergeJournal | None, observer: Obser
     return items
 
 
-def _note_directories(planned: Sequence[Planned], observer: Observer) -> None:
-    """Tells the user which directories are sent, since a value such as `train` may name one by chance."""
-    values = (value for plan in planned if plan.own.tree.directories for row in plan.item.rows for value in row)
-    if found := sorted(filter(os.path.isdir, set(map(paths.unmapped, values)) - {".", ".."})):
-        observer.note(f"sending the directories {listed(found)} to the items that name them")
+def _as_typed(item: Input) -> Input:
+    """Returns the item with the paths that the user has written, since a command may record them."""
+    if item.path is not None and (item.path.is_absolute() or ".." in item.path.parts):
+        return item._replace(text=paths.in_view(item.path) if item.path.is_absolute() else item.path.as_posix())
+    return (
+        item if os.sep == "/" else item._replace(rows=tuple(tuple(map(paths.portable_word, row)) for row in item.rows))
+    )
 
 
-def visibility(
-    options: MapOptions, results: Path | None = None, merged: MergeJournal | None = None
-) -> Callable[[str], bool]:
-    """Returns a test of whether items may see a path. They see no excluded paths, no results of batches and nothing
-    that their own command has made, so a repeat is like the first run."""
-    excluded = tuple(os.path.join(os.path.abspath(excluded_path), "") for excluded_path in options.exclude)
-
-    def is_visible(path: str) -> bool:
-        """Returns whether items may see a path: it is not excluded, a merged output or a results directory."""
-        if os.path.join(path, "").startswith(excluded) or (merged is not None and merged.is_made(path)):
-            return False
-        return not (_is_results_directory(path) or (results is not None and path == os.path.abspath(results)))
-
-    return is_visible
+def _within_view(item: Input, project: Project, options: MapOptions) -> Input:
+    """Moves an input into the working directory if it is among the files that a node has of its own, as in /etc."""
+    if item.path is None or project.is_users(paths.in_view(os.path.realpath(item.path))):
+        return item
+    if options.merge or item.path.is_dir():
+        what = f"{item.path} is in a directory of the system, of which each node has its own"
+        raise InvalidArgument(what, reason="BadInput", remedy="work on a copy")
+    project.add(paths.in_view(text := relative_path(item.path)), str(item.path))
+    return item._replace(text=text)
 
 
-def _is_results_directory(path: str) -> bool:
-    return os.path.basename(path).startswith("map-") and os.path.isdir(os.path.join(path, STATE))
+def _variables_read(words: Sequence[str], files: Iterable[str], options: MapOptions) -> list[str]:
+    """Returns the user's exported variables that the command or one of its small files names."""
+    scripts = (Path(path).read_bytes() for path in files if os.path.getsize(path) <= SCRIPT_BYTES_MAX)
+    texts = (script.decode(errors="replace") for script in scripts if b"\0" not in script)
+    return variables_in("\n".join((*words, *texts)), world.withheld_names(options))
 
 
-def _command_of(sent: payload.Payload, options: MapOptions) -> BatchCommand:
-    """Builds the items' command with its environment, directory and home. An image keeps its own home directory, where
-    it may have settings and models."""
-    home = "" if options.image else f"/{paths.view_path(Path.home().resolve() if options.merge else Path.home())}"
-    each = definition.command_of(sent.command, options)
-    return replace(each, env=sent.env, directory=f"/{paths.view_path('.')}", home=home)
-
-
-def _archive(sent: payload.Payload, digests: dict[str, str], supply: Supply, observer: Observer) -> Iterable[bytes]:
-    """Tells the user what is sent along, and returns the archive of the files that all items get."""
-    if digests:
-        observer.note(f"sending along {listed(sorted(map(paths.shown, digests)))}")
-    for warning in sent.warnings:
-        observer.note(f"warning: {warning}")
-    if sent.unlisted:
-        what = f"items do not see all that is here, such as all of {sent.unlisted}/, because it is too much to list"
-        observer.note(f"note: {what}; --include sends what they need")
-    if any(VIEW_ROOT in word for word in (*sent.command, *sent.env.values())):
-        observer.note("note: absolute paths mean this machine's files; write //PATH for a path on the nodes")
-    return submission.shared_archive(sent.tree, digests, supply)
+def _with_nodes_for(variables: Sequence[str], options: MapOptions, *, has_own: bool) -> MapOptions:
+    """Keeps a command that reads the user's variables to the machines that get them. Raises FailedPrecondition."""
+    if variables and not has_own:
+        what = f"the command reads {listed(variables)}, which only your own machines get, and none can run it"
+        remedy = f'-e {variables[0]}="${variables[0]}" sends it to all nodes'
+        raise FailedPrecondition(what, reason="NoOwnNodes", remedy=remedy)
+    return (
+        dataclasses.replace(options, node_selector={**options.node_selector, **OWN_SELECTOR}) if variables else options
+    )
 
 
 def _note_other_batch(send: Callable[[Call], object], namespace: str, name: str, observer: Observer) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import re
 import time
 from collections import Counter, deque
 from collections.abc import Sequence, Set
@@ -14,7 +15,8 @@ from cloudless.batch.core.artifacts import Span
 from cloudless.batch.files import paths
 from cloudless.batch.model import COLLECTING, MapOptions, MapSummary, Observer
 from cloudless.batch.nodes import NodeWatch
-from cloudless.batch.outputs.collection import Collector
+from cloudless.batch.outputs import merge
+from cloudless.batch.outputs.collection import CHANGED, Collector
 from cloudless.batch.remote import Remote
 from cloudless.batch.transfer.supply import Supply
 from cloudless.errors import CloudlessError, FailedPrecondition, ResourceExhausted
@@ -26,6 +28,8 @@ POLL_S_PER_RUN: Final = 0.02
 PAGES_MAX: Final = 1000  # live runs of one batch
 RESUBMISSIONS_MAX: Final = 2  # of an item whose input or result is lost, while no other succeeds
 SLOTS_PERIOD_S: Final = 5.0
+_SETTLED_S: Final = 1.5  # without a question, after which a detaching client leaves
+_UNSTARTED_S_MAX: Final = 20.0
 _ENDING_S_MAX: Final = 5.0
 _RELAYED_BYTES_NOTED: Final = 32 * 2**20
 _LIMITS: Final = "the container of a batch has limits only with --jobs, together with --cpu and --memory"
@@ -62,6 +66,9 @@ class Driver:
         self._open = {item.key: item for item in planned}  # the items without an outcome
         self._known = set(known)
         self._todo: deque[str] = deque()
+        self._next_round: list[str] = []  # items that run again when all others have ended, and see their results
+        self._has_had_round: set[str] = set()
+        self._programs: dict[str, bool] = {}  # that items have lacked, and whether they could be added
         self._pages: list[runs.Page] = []
         self._resubmitted: Counter[str] = Counter()
         self._waits_for_room, self._keeps_others, self._polled_s = False, False, time.monotonic()
@@ -77,7 +84,7 @@ class Driver:
         has_other_settings = self._apply_settings()
         # Collecting may take long, and an interrupt meanwhile must not leave the live runs without their files.
         self._summary.is_submitted = any(run.is_live for run in self._pages)
-        self._summary.needs_client = any(run.is_live and run.on_demand for run in self._pages)
+        self._summary.needs_client = self._summary.is_submitted
         failed: dict[str, runs.Outcome] = {}
         for page in self._pages:
             self._activity(COLLECTING)
@@ -100,19 +107,19 @@ class Driver:
             )
         for page in [run for run in self._pages if not run.is_live]:
             self._retire(page)
-        self._summary.needs_client = bool(self._supplied())
+        self._summary.needs_client = bool(pending)
         if self._pages:
+            self._supplied()
             self._supply.announce()
 
     def _supplied(self) -> list[Span]:
         """Returns the files that sent items may still need from this machine, and adds them to the supply."""
-        found: dict[Span, None] = {}
-        for page in (run for run in self._pages if run.on_demand and run.is_live):
+        found: list[Span] = []
+        for page in (run for run in self._pages if run.is_live):
             self._submitter.prepare()
-            for planned in filter(None, (self._open.get(page.keys[at]) for at in sorted(page.open))):
-                found |= {} if found else self._supply.shared
-                found |= {self._supply.add(page.groups[0], content): None for content in planned.contents().values()}
-        return list(found)
+            for planned in filter(None, (self._open.get(page.keys[at]) for at in sorted(page.open) if page.on_demand)):
+                found += planned.supplied(self._supply, page.groups[0])
+        return found
 
     def hand_over(self, *, is_interrupted: bool = False) -> None:
         """Gives the coordinators the files that the sent items need, so that they go on without this machine."""
@@ -120,11 +127,11 @@ class Driver:
             return
         try:
             spans = self._supplied()
-            size_bytes = sum(span.size for span in spans)
+            size_bytes = sum(span.size for span in {*spans, *self._supply.shared})
             if is_interrupted and size_bytes > artifacts.PART_BYTES:
                 what = f"sending up to {size_bytes / 1e6:.0f} MB, so that the batch can go on without this machine"
                 self._observer.note(f"{what}; another Ctrl-C skips that")
-            self._supply.store(spans, told=lambda size: self._activity(f"sending: {size / 1e6:.0f} MB"), may_exist=True)
+            self._supply.hand_over(spans, told=lambda size: self._activity(f"sending: {size / 1e6:.0f} MB"))
         except CloudlessError as error:
             self._observer.note(f"warning: the coordinators do not have all inputs: {error.message}")
         else:
@@ -157,6 +164,9 @@ class Driver:
         nodes, summary = NodeWatch(self._remote, self._summary, self._observer.note), self._summary
         while self._open and not (self._options.detach and not self._todo) and not self._has_halted():
             started_s = time.monotonic()
+            self._supply.answers.access.ask_user(self._observer.confirm)
+            if self._next_round and len(self._next_round) == len(self._open):
+                self._begin_round()
             has_submitted = self._submit()
             if not (has_submitted and self._todo) or time.monotonic() - self._polled_s > self._period_s():
                 self._poll()
@@ -176,7 +186,28 @@ class Driver:
         if not self._open or summary.halted:
             summary.needs_client = False
             self._clean_up()
+        elif self._supply.answers.has_shared:
+            self._see_first_items(nodes)
         self.hand_over()
+
+    def _begin_round(self) -> None:
+        self._collector.renew()
+        self._submitter.forget()
+        self._todo.extend(self._next_round)
+        self._next_round = []
+
+    def _see_first_items(self, nodes: NodeWatch) -> None:
+        """Stays until the first items have opened what their script needs, so that this can be sent for the others."""
+        answers, working_s = self._supply.answers, time.monotonic() + _UNSTARTED_S_MAX
+        while time.monotonic() < max(working_s, answers.asked_s) + _SETTLED_S and not nodes.is_stuck:
+            self._activity("waiting for the first items to open their files")
+            answers.access.ask_user(self._observer.confirm)
+            nodes.check(has_worked=True)
+            if not runs.live(self._remote):
+                return
+            if any(node.items for node in self._remote.nodes()):
+                working_s = min(working_s, time.monotonic())
+            time.sleep(POLL_S)
 
     def _once(self, note: str) -> None:
         """Shows a note, unless it was already shown."""
@@ -186,6 +217,13 @@ class Driver:
 
     def _has_halted(self) -> bool:
         """Applies --halt, and returns whether the batch is over. The items that have not run stay missing."""
+        if not self._options.halt:
+            self._summary.halted = halting.cause_without_policy(self._summary, self._collector.without_stderr)
+            if self._summary.halted:
+                runs.cancel(self._remote)
+                for page in self._pages:
+                    self._take([outcome for outcome in runs.outcomes(self._remote, page) if not outcome.code])
+            return bool(self._summary.halted)
         if self._halt is None or not (cause := self._halt.cause(self._summary)):
             return False
         running = len(self._open) - len(self._todo)
@@ -241,9 +279,7 @@ class Driver:
             return False
         for _ in keys:
             self._todo.popleft()
-        self._summary.is_submitted = True
-        if self._supply.on_demand and (self._supply.shared or any(item.contents() for item in page)):
-            self._summary.needs_client = True
+        self._summary.is_submitted = self._summary.needs_client = True
         return True
 
     def _poll(self) -> None:
@@ -276,6 +312,13 @@ class Driver:
             if outcome.code == batches.INPUT_MISSING and (path := self._supply.catalogue.changed(item.digests)):
                 what = f"{paths.shown(path)} changed before a node had it; repeat the command"
                 self._collector.failed(item, runs.Outcome(outcome.key, batches.Output(), outcome.code, what))
+            elif outcome.code in (merge.SAME, CHANGED) and may_repeat and outcome.key not in self._has_had_round:
+                self._has_had_round.add(outcome.key)
+                self._open[outcome.key] = item
+                self._next_round.append(outcome.key)
+            elif outcome.code == batches.PROGRAM_MISSING and may_repeat and self._adds_programs(outcome):
+                self._open[outcome.key] = item
+                self._todo.append(outcome.key)
             elif outcome.code in _LOSSES and may_repeat and self._resubmitted[outcome.key] < RESUBMISSIONS_MAX:
                 if outcome.message == batches.CLIENT_AWAY:
                     self._once(_WAS_AWAY)
@@ -284,6 +327,15 @@ class Driver:
                 self._todo.append(outcome.key)
             else:
                 self._collector.failed(item, outcome)
+
+    def _adds_programs(self, outcome: runs.Outcome) -> bool:
+        """Adds the programs that an item has lacked to the batch, and returns whether the item should run again."""
+        names = re.findall(r"it needs the program ([^;]+)", outcome.message)
+        if new := [name for name in names if name not in self._programs]:
+            self._programs |= dict.fromkeys(new, self._submitter.add_programs(new))
+        is_first = (attempt := f"{outcome.key} {names}") not in self._has_had_round
+        self._has_had_round.add(attempt)
+        return is_first and any(self._programs.values())  # one package may have several
 
     def _retire(self, page: runs.Page) -> None:
         """Stops tracking a run and deletes it, unless it has results for another command line's items."""

@@ -2,27 +2,27 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import secrets
-from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from cloudless.batch import runs
-from cloudless.batch.core import batch_files, batches
+from cloudless.batch.core import batches
 from cloudless.batch.core.artifacts import Span
-from cloudless.batch.files.own_files import NOTHING, Own
-from cloudless.batch.files.trees import Tree, compressed
+from cloudless.batch.core.facts import Facts
+from cloudless.batch.files import paths
+from cloudless.batch.files.named import NOTHING, Named
 from cloudless.batch.items.inputs import Block, Input
 from cloudless.batch.remote import Remote
 from cloudless.batch.transfer.contents import Content, Extent
 from cloudless.batch.transfer.supply import Supply
 from cloudless.errors import InvalidArgument, ResourceExhausted
 
-PACKED_BYTES_MAX: Final = 1024  # a file up to this size goes in its item's archive, and a larger one is supplied
+PACKED_BYTES_MAX: Final = 1024  # a file up to this size goes with its item's facts, and a larger one is supplied
 _DETACHED_PACKED_BYTES_MAX: Final = 256 * 2**10  # each supplied file costs the coordinators a synced write
 _SPAN_BYTES: Final = 145  # in a page's text, with its key and the item's size
 
@@ -33,47 +33,55 @@ class Planned(NamedTuple):
 
     key: str
     item: Input
-    own: Own = NOTHING
+    own: Named = NOTHING
     given: Mapping[str, str] = MappingProxyType({})
     source: str = ""
     block_digest: str = ""
+    size_bytes: int = 0
 
     @property
     def shown(self) -> str:
-        """Returns the input as the user wrote it."""
-        return self.item.text.replace(batch_files.VIEW_ROOT, "/")
+        return self.item.text
 
     @property
-    def size_bytes(self) -> int:
-        return self.own.tree.size_bytes() + (self.item.block.size if self.item.block else 0)
+    def has_facts(self) -> bool:
+        return self.own is not NOTHING or self.item.stored is not None
 
     @property
     def digests(self) -> list[str]:
         return [*self.given.values(), self.block_digest]
 
-    def contents(self, *, above_bytes: int = PACKED_BYTES_MAX) -> dict[str | Block, Content]:
-        """Returns those of its files, by their paths, and of its block that are large enough to be supplied."""
-        found: dict[str | Block, Content] = {}
-        for path, digest in self.given.items():
-            with contextlib.suppress(FileNotFoundError):  # the archive or the node then misses it
-                found[path] = Content((Extent(path, 0, os.path.getsize(path)),), digest)
-        if (block := self.item.block) is not None:
-            found[block] = Content(pieces_of(block), self.block_digest)
-        return {key: content for key, content in found.items() if content.size > above_bytes}
+    def facts(self, supply: Supply, group: str, *, packed_bytes_max: int = PACKED_BYTES_MAX) -> Facts:
+        """Returns what a node needs to know for the item, and offers its larger files."""
+        answers, at = supply.answers, paths.in_view(self.item.text)
+        files = [at] if at in answers.project.added else map(paths.in_view, self.given)
+        places = [at] if self.item.stored or at in answers.project.added else map(paths.in_view, self.own.places)
+        return answers.for_item(files, places, group, packed_bytes_max=packed_bytes_max)
+
+    def stdin(self, supply: Supply, group: str, *, packed_bytes_max: int = PACKED_BYTES_MAX) -> Span | None:
+        """Offers the item's block, unless it has none or a small one."""
+        content = self.item.block and Content(pieces_of(self.item.block), self.block_digest)
+        return supply.add(group, content) if content and content.size > packed_bytes_max else None
+
+    def supplied(self, supply: Supply, group: str) -> list[Span]:
+        spans = self.facts(supply, group).spans.values() if self.has_facts else ()
+        return [*map(Span.parse, spans), *filter(None, [self.stdin(supply, group)])]
 
 
 def submit(remote: Remote, supply: Supply, page: Sequence[Planned], activity: Callable[[str], None]) -> runs.Page:
     """Uploads a page's files and starts its run. Items with the same files, as in a sweep, share one copy. Raises
     ResourceExhausted if the files do not fit."""
-    group, packed, supplied = f"in-{secrets.token_hex(12)}", dict[Hashable, Iterator[bytes]](), dict[Any, Span]()
+    group, packed, supplied = f"in-{secrets.token_hex(12)}", dict[Hashable, Iterable[bytes]](), dict[Any, Span]()
+    bytes_max, trees = PACKED_BYTES_MAX if supply.on_demand else _DETACHED_PACKED_BYTES_MAX, {}
     for planned in page:
-        contents = planned.contents(above_bytes=PACKED_BYTES_MAX if supply.on_demand else _DETACHED_PACKED_BYTES_MAX)
-        supplied |= {key: supply.add(group, content) for key, content in contents.items()}
-        if planned.own.tree:
-            packed.setdefault(
-                _identity(planned.own.tree), compressed(planned.own.tree.archive(planned.given, supplied))
-            )
-        if planned.item.block and planned.item.block not in supplied:
+        if planned.has_facts:
+            known = planned.facts(supply, group, packed_bytes_max=bytes_max)
+            supplied |= {text: Span.parse(text) for text in known.spans.values()}
+            trees[planned.key] = data = known.encode()
+            packed[data] = [data]
+        if span := planned.stdin(supply, group, packed_bytes_max=bytes_max):
+            supplied[planned.item.block] = span
+        elif planned.item.block:
             packed[planned.item.block] = Content(pieces_of(planned.item.block), "").parts()
     told = lambda size: activity(f"sending inputs: {size / 1e6:.0f} MB")  # noqa: E731
     try:
@@ -92,16 +100,12 @@ def submit(remote: Remote, supply: Supply, page: Sequence[Planned], activity: Ca
             etag=planned.item.stored.version if planned.item.stored else "",
             rows=planned.item.rows,
             stdin=str(spans[planned.item.block]) if planned.item.block else "",
-            tree=str(spans[_identity(planned.own.tree)]) if planned.own.tree else "",
+            tree=str(spans[trees[planned.key]]) if planned.has_facts else "",
             size=planned.size_bytes,
         )
         for planned in page
     ]
     return runs.start(remote, items, group, on_demand=supply.on_demand)
-
-
-def _identity(tree: Tree) -> Hashable:
-    return frozenset(tree.files.items()), frozenset(tree.stand_ins), frozenset(tree.directories), frozenset(tree.links)
 
 
 def pieces_of(block: Block) -> tuple[bytes, Extent]:
@@ -114,10 +118,10 @@ def page_length(planned: Iterator[Planned], *, on_demand: bool) -> int:
     text_bytes = file_bytes = count = 0
     file_bytes_max = runs.PAGE_SUPPLIED_BYTES_MAX if on_demand else runs.PAGE_FILE_BYTES_MAX
     for plan in planned:
-        item, tree = plan.item, plan.own.tree
+        item = plan.item
         text_bytes += len(msgspec.json.encode((item.text, item.rows))) * (2 if item.stored else 1) + 45
         text_bytes += len(msgspec.json.encode({"e": item.stored.version})) if item.stored else 0
-        text_bytes += sum(_SPAN_BYTES for span in (tree, item.block) if span)
+        text_bytes += sum(_SPAN_BYTES for span in (plan.has_facts, item.block) if span)
         file_bytes += plan.size_bytes
         is_full = text_bytes > runs.PAGE_TEXT_BYTES_MAX or file_bytes > file_bytes_max
         if count and (is_full or count >= runs.PAGE_ITEMS_MAX):

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import hashlib
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
 import msgspec
 
 from cloudless.batch import pages
-from cloudless.batch.files.own_files import Finder
-from cloudless.batch.items.inputs import Input, block_name
+from cloudless.batch.files import paths
+from cloudless.batch.files.named import Named
+from cloudless.batch.files.project import Project
+from cloudless.batch.items.inputs import Input
 from cloudless.batch.model import MapOptions, Observer
 from cloudless.batch.outputs.merge_journal import MergeJournal
 from cloudless.batch.outputs.results import Results
@@ -33,24 +35,22 @@ class Planner:
     """Decides which items have to run. `work` stands for all that decides the results and that all items share."""
 
     work: str
-    finder: Finder
-    digest_of: Callable[[str], str]
+    project: Project
     is_numbered: bool
-    as_0_3: bool  # it continues a batch of that release, whose keys cover only an item's input
     results: Results | None
     merged: MergeJournal | None
     options: MapOptions
     observer: Observer
 
-    def plan(self, items: Sequence[Input]) -> tuple[list[pages.Planned], set[str]]:
+    def plan(self, items: Sequence[Input], owns: Sequence[Named]) -> tuple[list[pages.Planned], set[str]]:
         """Returns the items to run, and the keys of all. Raises FailedPrecondition (ResultsExist)."""
         todo, known, outdated = [], self.merged.keys if self.merged else set(), []
         options, incomplete, printed, shown_s = self.options, 0, 0, time.monotonic()
-        for item in items:
+        for item, own in zip(items, owns, strict=True):
             if time.monotonic() - shown_s > _PROGRESS_S:
                 self.observer.activity(None, f"reading input {item.number} of {len(items)}")
                 shown_s = time.monotonic()
-            state = self._state(planned := self._planned(item))
+            state = self._state(planned := self._planned(item, own))
             if state == "outdated":
                 outdated.append(item.name)
             if state == "outdated" and item.block and options.existing != "overwrite":
@@ -76,13 +76,11 @@ class Planner:
         if printed:
             what = f"the output of {counted(printed, 'item')} with a result is not printed again"
             self.observer.note(f"warning: {what}; --results keeps outputs")
-        if (
-            items
-            and items[-1].block
-            and self.results
-            and (self.results.root / (name := block_name(len(items) + 1))).exists()
-        ):
-            self.observer.note(f"warning: the input has fewer blocks than before, so {name} and later results are old")
+        if items and items[-1].block and self.results and (old := self.results.blocks_after(len(items))):
+            if options.existing != "overwrite":
+                what = f"the input has fewer blocks than before, so {old[0]} and later results are old"
+                raise FailedPrecondition(what, reason="ResultsExist", remedy="--overwrite deletes them")
+            self.results.delete(old)
         return todo, known
 
     def _check_records(self, planned: pages.Planned) -> None:
@@ -96,10 +94,13 @@ class Planner:
                 remedy="--overwrite runs the changed blocks again; --keep would skip their new records",
             )
 
-    def _planned(self, item: Input) -> pages.Planned:
-        """Finds an item's own files, and computes its key from their content."""
-        own = self.finder.own(item)
-        given = {path: self.digest_of(path) for path in own.tree.files.values()}
+    def _planned(self, item: Input, own: Named) -> pages.Planned:
+        """Computes an item's key from the content of its own files."""
+        moved = paths.in_view(item.text) if item.path and paths.in_view(item.text) in self.project.added else ""
+        files = (path for path in own.files if moved or self.project.is_users(paths.in_view(path)))
+        contents = {path: self.project.content(moved or paths.in_view(path))[1] for path in files}
+        given = {path: content.digest for path, content in contents.items()}
+        size_bytes = sum(content.size for content in contents.values()) + (item.block.size if item.block else 0)
         source = item.stored.version if item.stored else ""
         if item.block is not None:
             whole = hashlib.sha256()
@@ -107,20 +108,20 @@ class Planner:
                 whole.update(data)
             source = whole.hexdigest()
         # For a single file, or none, this is the key that the journals of every release have.
-        content = "".join((source, *(given[path] for path in sorted(own.inputs if self.as_0_3 else given))))
+        content = "".join((source, *(given[path] for path in sorted(given))))
         number = item.number if self.is_numbered else 0
         key = digest(self.work, item.name, content, number, *([item.rows] if item.rows else ()))[:16]
         rest = digest(source, number, item.rows)[:16] if self.merged or item.block else ""
-        return pages.Planned(key, item, own, given, rest, source[:32] if item.block else "")
+        return pages.Planned(key, item, own, given, rest, source[:32] if item.block else "", size_bytes)
 
     def _state(self, planned: pages.Planned) -> str:
         """Returns whether an item's result is missing, done, incomplete or outdated. Refuses a foreign directory."""
         results, name = self.results, planned.item.name
-        state = "missing" if results is None else results.state(name, planned.key)
+        state = "missing" if results is None else results.state(name, planned.key, self.project.is_visible)
         if results is not None and state == "foreign":
             what = f"{results.root / name} exists, and is not the result of a batch"
             raise FailedPrecondition(what, reason="ResultsExist", remedy="move it, or choose other --results")
         if self.merged is None:
             return state
-        merged = self.merged.state(planned)
+        merged = self.merged.state(planned, self.project.is_visible)
         return state if merged == "missing" and state == "outdated" and not self.merged.has(name) else merged

@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-import os
 import secrets
-from collections.abc import Callable, Collection, Iterable, Mapping
-from pathlib import Path
-from typing import Final
+from collections.abc import Callable, Collection
 
 from cloudless.api import rpc
 from cloudless.api.v1 import secret_pb2
 from cloudless.batch import definition, own_nodes, runs, world
 from cloudless.batch.core import batch_names
 from cloudless.batch.core.artifacts import SHARED_GROUP
-from cloudless.batch.files import trees
+from cloudless.batch.core.facts import Facts
 from cloudless.batch.model import MapOptions
 from cloudless.batch.remote import Remote
 from cloudless.batch.software import packages, wishes
-from cloudless.batch.transfer.contents import Content, Extent
 from cloudless.batch.transfer.supply import Supply
 from cloudless.core import batch_variables
 from cloudless.core.replacing import replace
@@ -25,37 +21,16 @@ from cloudless.core.secret import OPAQUE
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 
-# Of the files that all items get, the smallest go in one archive, and the others are supplied. The next ones are kept
-# in memory, so that the user may go on editing a script while it runs.
-_PACKED_BYTES_MAX: Final = 128 * 2**10
-_REMEMBERED_BYTES_MAX: Final = 16 * 2**20
-
-
-def shared_archive(tree: trees.Tree, digests: Mapping[str, str], supply: Supply) -> Iterable[bytes]:
-    """Returns the archive of the files that all items get, and adds the larger ones to the supply."""
-    supplied, size_bytes = {}, 0
-    for size, path in sorted((os.path.getsize(path), path) for path in digests):
-        if (size_bytes := size_bytes + size) <= _PACKED_BYTES_MAX:
-            continue
-        content = Content((Extent(path, 0, size),), digests[path])
-        if (
-            size_bytes <= _REMEMBERED_BYTES_MAX
-            and (copy := Content.of(Path(path).read_bytes())).digest == content.digest
-        ):
-            content = copy
-        supplied[path] = supply.add(SHARED_GROUP, content)
-    return trees.compressed(tree.archive(digests, supplied))
-
 
 class Submitter:
-    """Defines a batch's workflow, and uploads what all items get. `files` makes the archive of the files that all items
-    see. `activity` and `note` are as in `Observer`."""
+    """Defines a batch's workflow, and uploads what all items get. `files` returns the facts with which nodes
+    begin. `activity` and `note` are as in `Observer`."""
 
     def __init__(
         self,
         remote: Remote,
         each: BatchCommand,
-        files: Callable[[], Iterable[bytes]] | None,
+        files: Callable[[], Facts],
         requirements: packages.Requirements | None,
         options: MapOptions,
         *,
@@ -73,10 +48,10 @@ class Submitter:
         self.is_defined = False
 
     def prepare(self) -> tuple[BatchCommand, bytes]:
-        """Adds what all items get to the supply, and sends nothing. Returns the command, and its files' archive."""
+        """Adds what all items get to the supply, and sends nothing. Returns the command, and those facts."""
         if self._prepared is None:
             each = self._with_environments(self._each, self._requirements) if self._requirements else self._each
-            self._prepared = each, b"".join(self._files() if self._files else ())
+            self._prepared = each, self._files().encode()
         return self._prepared
 
     def add_programs(self, names: Collection[str]) -> bool:
@@ -87,15 +62,19 @@ class Submitter:
         if "" in specs or specs.issubset(before.wishes):
             return False
         self._requirements = before._replace(wishes=tuple(sorted({*before.wishes, *specs})), notes=())
-        self._prepared = None
+        self.forget()
         self.prepare()
         return specs <= self._granted
+
+    def forget(self) -> None:
+        """Makes the next items run under a new definition, with new facts."""
+        self._prepared, self.is_defined = None, False
 
     def define(self) -> None:
         """Stores the workflow, uploads the shared files, and stores it again: artifacts belong to a workflow, and its
         spec names them."""
-        remote, is_bare = self._remote, not (self._files or self._requirements)
-        if is_bare or remote.settings() is None:
+        remote = self._remote
+        if remote.settings() is None:
             self._put(self._each)
         try:
             each, archive = self.prepare()
@@ -106,11 +85,8 @@ class Submitter:
         told = lambda size: self._activity(f"sending the files for all items: {size / 1e6:.0f} MB")  # noqa: E731
         if not self._supply.on_demand:
             self._supply.store(self._supply.shared, told=told, may_exist=True)
-        if archive:
-            (span,) = remote.write(f"{SHARED_GROUP}/{secrets.token_hex(8)}", [[archive]], told=told)
-            each = replace(each, files=str(span))
-        if not is_bare:
-            self._put(each)
+        (span,) = remote.write(f"{SHARED_GROUP}/{secrets.token_hex(8)}", [[archive]], told=told)
+        self._put(replace(each, files=str(span)))
         self.is_defined = True
 
     def _with_environments(self, each: BatchCommand, requirements: packages.Requirements) -> BatchCommand:

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import os
 import struct
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
 MODIFIED: Final = 0x2
 ENTRIES_CHANGED: Final = 0x4 | 0x8 | 0x40 | 0x80 | 0x100 | 0x200  # touched, written, renamed, created or deleted
-_OVERFLOW: Final = 0x4000
+OVERFLOW: Final = 0x4000
 _IGNORED: Final = 0x8000
 
 
@@ -36,22 +38,25 @@ class Inotify:
     def remove(self, watch: int) -> None:
         self._libc.inotify_rm_watch(self.file, watch)
 
+    def events(self) -> Iterator[tuple[int, int, str]]:
+        """Yields the watch, the mask and the name of each event that is queued."""
+        with contextlib.suppress(BlockingIOError):
+            while data := os.read(self.file, 65536):
+                at = 0
+                while at + 16 <= len(data):
+                    watch, mask, _, length = struct.unpack_from("=iIII", data, at)
+                    at += 16 + length
+                    yield watch, mask, os.fsdecode(data[at - length : at].rstrip(b"\0"))
+
     def drain(self) -> tuple[bool, set[int], set[int]]:
         """Returns whether events were lost, which watches fired, and which ended."""
         watches: set[int] = set()
         ended: set[int] = set()
         overflow = False
-        while True:
-            try:
-                data = os.read(self.file, 65536)
-            except BlockingIOError:
-                return overflow, watches, ended
-            at = 0
-            while at + 16 <= len(data):
-                watch, mask, _, length = struct.unpack_from("=iIII", data, at)
-                overflow = overflow or bool(mask & _OVERFLOW)
-                (ended if mask & _IGNORED else watches).add(watch)
-                at += 16 + length
+        for watch, mask, _ in self.events():
+            overflow = overflow or bool(mask & OVERFLOW)
+            (ended if mask & _IGNORED else watches).add(watch)
+        return overflow, watches, ended
 
     def close(self) -> None:
         os.close(self.file)

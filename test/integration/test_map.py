@@ -105,35 +105,78 @@ def test_items_have_private_views_and_their_files_land_where_they_wrote_them(poo
         os.utime(name, (1_500_000_000, 1_500_000_000))
     Path("model").write_bytes(bytes(20 * 2**20))
     Path("job.sh").write_text(
-        """set -e; wc -c <model; cat table; echo spoilt >table; printf table >table; touch -r "$1" table
-        cp -p "$1" out/; touch -r "$1" "$1"; mkdir -p ../converted "$2"; cp "$1" ../converted; cp "$1" "$2"
+        """set -e; wc -c <model; cat table; touch -r "$1" table
+        cp -p "$1" out/; touch -r "$1" "$1"; mkdir -p "$2" "$3"; cp "$1" "$2"; cp "$1" "$3"
         case $1 in b*) rm "$1";; c*) name=priv; cat "${name}ate";; esac"""
     )
     command = ("--merge", "-j", "2", "--retries", "0", "-l", f"node={node}", *flags)
-    command += ("--", "sh", "job.sh", "{}", str(tmp_path / "absolute"))
-    out, said = pool.map("*.txt", *command, status=1)
-    assert out == f"{20 * 2**20}\ntable" * 2, said
-    assert "failed: c.txt: it needs private, which did not go along" in said or "Permission denied" in said
-    assert "2 of 3 items done" in said
-    assert "1 had a result already" in pool.map("*.txt", "--keep", "--include", "private", *command)[1]
+    command += ("--", "sh", "job.sh", "{}", "../converted", str(tmp_path / "absolute"))
+    if node == "phone":  # its view is elsewhere
+        assert f"it names {tmp_path}/absolute, which its node cannot show" in pool.map("*.txt", *command, status=1)[1]
+        command = (*command[:-1], "../absolute")
+    out, said = pool.map("*.txt", *command)
+    assert sorted(out.replace(f"{20 * 2**20}\ntable", "-")) == sorted("---private"), said
+    assert "2 had a result already" in pool.map("*.txt", *command)[1]
+    Path("private").write_text("edited")
+    assert "such as c.txt" in pool.map("*.txt", *command, status=FailedPrecondition.exit_code)[1]
     assert sorted(os.listdir()) == ["a.txt", "c.txt", "job.sh", "model", "out", "private", "table"]
     for directory in ("out", "../converted", "../absolute"):
         assert sorted(each.read_text() for each in Path(directory).iterdir()) == ["a.txt", "b.txt", "c.txt"]
     assert Path("out/a.txt").stat().st_mtime == 1_500_000_000
 
 
-@pytest.mark.parametrize(("node", "flags"), RUNTIMES[:1] + RUNTIMES[3:])
-def test_an_item_that_leaves_its_result_on_the_node_is_not_done(pool, node, flags):
-    Path("job.sh").write_text("mkdir -p /tmp/thumbnails; echo $1 >/tmp/thumbnails/$1")
-    _, said = pool.map("-l", f"node={node}", *flags, "--", "sh", "job.sh", stdin="a", status=1)
-    assert "failed: a: /tmp/thumbnails changed on its node, where nothing collects files" in said
+def test_a_file_that_an_item_writes_to_tmp_comes_back_or_the_item_is_not_done(pool):
+    Path("job.sh").write_text(f"echo $1 >/tmp/{Path.cwd().name}-$1")
+    made = Path(f"/tmp/{Path.cwd().name}-a")
+    _, said = pool.map("--merge", "-l", "node=phone", *RUNTIMES[3][1], "--", "sh", "job.sh", stdin="a", status=1)
+    assert f"it wrote {made} on its node, which cannot bring that back" in said
+    pool.map("--merge", "--", "sh", "job.sh", stdin="a")
+    assert made.read_text() == "a\n"
+    made.unlink()
 
 
 def test_a_script_that_goes_on_without_a_program_of_this_machine_is_not_done(pool):
-    Path("job.sh").write_text("git hash-object $1 >$1.id; echo done")
+    Path("bin").mkdir()
+    Path("bin/our-own-tool").touch(0o755)
+    Path("job.sh").write_text("our-own-tool $1 2>/dev/null | wc -c >$1.id")
     Path("a").touch()
-    _, said = pool.map("a", "--merge", "-l", "node=server", "--", "sh", "job.sh", status=1)
-    assert ("--with git" in said, Path("a.id").exists()) == (True, False)
+    path = {"PATH": f"{os.environ['PATH']}:{Path.cwd()}/bin"}
+    _, said = pool.map("a", "--merge", "--", "sh", "job.sh", status=1, env=path)
+    assert ("it needs the program our-own-tool" in said, Path("a.id").exists()) == (True, False)
+
+
+def test_items_may_write_the_same_file_but_not_append_the_same_line(pool):
+    command = ("--merge", "-l", "node=server", "--")
+    pool.map(*command, "echo same >settings; touch {}", stdin="a\nb\nc")
+    assert "may have appended to log" in pool.map(*command, "echo same >>log # {}", stdin="a\nb\nc", status=1)[1]
+    pool.map(*command, "echo same >>log # {}", stdin="a\nb\nc")
+    assert (Path("settings").read_text(), Path("log").read_text()) == ("same\n", "same\n" * 3)
+
+
+@pytest.mark.parametrize("flags", [(), ("--no-direct",)], ids=["direct", "relayed"])
+def test_a_lent_node_gets_only_what_is_named_or_an_own_machine_has_read(pool, request, flags):
+    Path("job.sh").write_text('cat "$(cat $1)"')
+    for name, text in {"hidden": ".env", ".env": "key", "plain": "table", "table": "rows"}.items():
+        Path(name).write_text(text)
+    pool.fabric.ctl("node", "own", "laptop", "--no")
+    request.addfinalizer(lambda: pool.fabric.ctl("node", "own", "laptop"))
+    lent = (*flags, "-l", "node=laptop", "--", "sh", "job.sh")
+    out, said = pool.map("hidden", "plain", *lent, status=1)
+    assert (out, "--include .env sends it" in said, "--include table sends it" in said) == ("", True, True)
+    assert pool.map("hidden", "--include", ".env", *lent)[0] == "key"
+    assert pool.map("hidden", "plain", "-k", *flags, "--", "sh", "job.sh")[0] == "keyrows"
+
+
+def test_a_detached_batch_has_what_its_first_items_have_opened_and_waits_for_more(pool):
+    Path("job.sh").write_text("cat settings; if [ $1 = late ]; then sleep 4; cat other; fi")
+    Path("settings").write_text("1")
+    Path("other").write_text("2")
+    command = ("--results", "out", "-j", "1", "-l", "node=server", "--", "sh", "job.sh")
+    pool.map("--detach", *command, stdin="late")
+    (run,) = pool.fabric.ctl("get", "runs", "-o", "name").stdout.split()
+    until(lambda: "is away" in pool.fabric.ctl("describe", run).stdout, timeout_s=60)
+    pool.map(*command, stdin="late")
+    assert finished() == [["12"]]
 
 
 def test_a_merge_treats_links_as_a_local_loop_does(pool):
@@ -296,7 +339,7 @@ def test_a_detached_batch_survives_a_restart_of_the_agent_and_starts_no_item_twi
         "node=laptop",
         "--at-most-once",
         "--",
-        "echo {} >>//tmp/log; sleep 3; cat //tmp/log",
+        "echo {} >>$XDG_CACHE_HOME/log; sleep 3; cat $XDG_CACHE_HOME/log",
     )
     assert "goes on in the fabric" in pool.map("--detach", "-j", "1", *command, stdin="a\nb\nc\n")[1]
     until(lambda: _runs(pool.laptop, "sleep", "3"), timeout_s=120)

@@ -33,9 +33,9 @@ def test_a_program_goes_along_and_items_cannot_change_it(pool, node, flags):
     assert node != "server" or " 98304 " in Path("out/a.wav/stdout").read_text()
 
 
-def test_a_missing_program_is_named_and_an_unknown_one_leaves_no_batch(pool):
-    _, said = pool.map("a.wav", "--retries", "0", "-l", "node=server", "--", "soxi", "{}", status=1)
-    assert "--with sox " in said
+def test_a_program_comes_unasked_and_an_unknown_one_leaves_no_batch(pool):
+    out, _ = pool.map("a.wav", "--retries", "0", "-l", "node=server", "--", "soxi", "-r", "{}")
+    assert out == "8000\n"
     _, said = pool.map("a.wav", "--with", "sox=0.0.1", "--", "soxi", status=FailedPrecondition.exit_code)
     assert "conda-forge has no package sox" in said
     assert pool.fabric.get("workflows") == []

@@ -3,7 +3,7 @@
     with rootless_node(fabric, AgentPlan("laptop", 9)) as laptop:
         laptop.suspend(); laptop.resume(); laptop.kill(); laptop.start()
 
-The user's account, its subordinate ids and a usable /dev/net/tun exist only in a mount namespace.
+The user's account, its subordinate ids and a usable /dev/net/tun and /dev/fuse exist only in a mount namespace.
 """
 
 from __future__ import annotations
@@ -54,6 +54,8 @@ class OrdinaryUser:
             for name in passwd group subuid subgid; do mount --bind {own}/$name /etc/$name; done
             mount -t tmpfs -o mode=755 tun /dev/net
             mknod -m 666 /dev/net/tun c 10 200
+            mknod -m 666 /dev/net/fuse c 10 229
+            mount --bind /dev/net/fuse /dev/fuse
             [ ! -d /var/spool/cron ] || mount -t tmpfs -o mode=700 cron /var/spool/cron
             {_opening(Path(__file__).resolve().parents[2], self.directory)}
             {setup}

@@ -1,4 +1,8 @@
-"""A feeder with the real shell loop and directory, and a stand-in for the coordinators."""
+"""A feeder with the real shell loop and directory, and a stand-in for the coordinators.
+
+The project is the working directory, and the client's own code answers for it."""
+
+from __future__ import annotations
 
 import asyncio
 import contextlib
@@ -9,7 +13,7 @@ import os
 import signal
 import subprocess
 import tarfile
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock
@@ -22,30 +26,86 @@ from cloudless.agent.steps.batches.directory import Directory
 from cloudless.agent.steps.batches.environment import Environment
 from cloudless.agent.steps.batches.feeder import Feeder
 from cloudless.agent.steps.batches.runner import ShellRunner
+from cloudless.agent.steps.batches.views.mounted import Container as Reach
+from cloudless.agent.steps.batches.views.source import Source
 from cloudless.api.v1 import artifact_pb2
 from cloudless.api.v1 import batch_pb2 as pb
 from cloudless.batch.core.artifacts import Packer, Span
+from cloudless.batch.files import named, view
+from cloudless.batch.files.answers import Answers
+from cloudless.batch.transfer.contents import Catalogue, Content
 from cloudless.core.spec import BatchCommand, Container
 from cloudless.testing.waiting import eventually
 
 
+class _Store(Artifacts):
+    def __init__(self, node: Node) -> None:
+        super().__init__("r", node.use)
+        self._node = node
+
+    async def ask(self, name: str, question: str) -> bytes | None:
+        node = self._node
+        if not question or node.is_client_away:
+            return node.parts.get((name, 0))
+        node.questions.append(json.loads(question))
+        node.answers.access.ask_user(node.confirm)
+        return node.answers.answer(question, is_own=node.is_own)
+
+
 class Node:
-    def __init__(self, path: Path) -> None:
-        self.path, self.unwanted = path, False
+    """With `hidden`, the shell runs in a mount namespace in which that directory is empty, as in a container."""
+
+    def __init__(self, path: Path, *, hidden: Path | None = None) -> None:
+        self.path, self.unwanted, self._hidden = path, False, hidden
         self.parts: dict[tuple[str, int], bytes] = {}
         self.queue: list[pb.BatchItem] = []
         self.results: list[pb.ItemResult] = []
+        self.questions: list[list[str]] = []
+        self.is_own, self.is_client_away = True, False
+        self.confirm: Callable[[str], bool | None] = lambda _: None
         self._tokens, self._read = itertools.count(1), 0
+        self._environment = {"PATH": "/usr/bin:/bin", batch_shell.DIRECTORY_VARIABLE: str(path)}
 
     def start_shell(self) -> None:
         batch_shell.make_pipes(self.path)
         words = batch_shell.with_loop(Container("main", process=("sh",))).process
-        environment = {"PATH": "/usr/bin:/bin", batch_shell.DIRECTORY_VARIABLE: str(self.path)}
-        self.shell = subprocess.Popen(words, env=environment, start_new_session=True)
+        if self._hidden is not None:
+            words = ("unshare", "-m", "sh", "-ec", 'mount -t tmpfs none "$0"; exec "$@"', str(self._hidden), *words)
+        self.shell = subprocess.Popen(words, env=self._environment, cwd="/", process_group=0)
+
+    def _reach(self) -> Reach | None:
+        async def first_process() -> int:
+            return self.shell.pid
+
+        async def run(command: Sequence[str]) -> None:
+            entering = ("nsenter", "-m", "-t", str(self.shell.pid), *command)
+            await asyncio.to_thread(subprocess.run, entering, env=self._environment, process_group=self.shell.pid)
+
+        return None if self._hidden is None else Reach(first_process, run, self.path, str(self.path))
+
+    def start_client(self, *words: str, withheld: Sequence[str] = ()) -> str:
+        """Returns the span of the facts for all items."""
+        is_visible = view.Visibility(())
+        sent = named.command_of(words or ["true"], (), (), is_visible).named
+        self.answers = Answers(*view.opened([sent], is_visible, Catalogue()), self._supply, withheld)
+        return self.store([self.answers.for_all(sent).encode()])
+
+    def _supply(self, group: str, content: Content) -> Span:
+        span = Span.supplied(group, content.size, content.digest)
+        self.parts |= {(span.name, at): data for at, data in enumerate(content.parts())}
+        return span
+
+    def offer_file(self, name: str) -> None:
+        self.answers.access.files.add(path := os.path.abspath(name))
+        self.offer(name, t=self.store([self.answers.for_item([path], [path], "in", packed_bytes_max=0).encode()]))
 
     def kill_shell(self) -> None:
         os.killpg(self.shell.pid, signal.SIGKILL)
         self.shell.wait()
+
+    def close(self) -> None:
+        self.kill_shell()
+        (self.path.with_name("views") / "agent").unlink(missing_ok=True)  # which ends the server
 
     def sleepers(self) -> list[psutil.Process]:
         found = []
@@ -79,12 +139,18 @@ class Node:
 
     @contextlib.asynccontextmanager
     async def agent(self, script: str, *, slots: int = 1, **fields: Any) -> AsyncIterator[Feeder]:
-        each = BatchCommand((script,), **fields)
-        environment = Environment(each, platform="", own_python=True, seen_at=str(self.path))
-        directory = Directory(self.path, each, environment)
-        store = Artifacts("r", self.use)
+        files = fields.pop("files", None) or self.start_client()
+        each = BatchCommand((script,), files=files, directory=os.getcwd(), home=str(Path.home()), **fields)
+        store = _Store(self)
         runner = ShellRunner(
-            directory, each, store, checkpoints=store, environment=environment, read_object=AsyncMock()
+            Directory(self.path),
+            each,
+            Source(store, self.path.with_name("views") / "store"),
+            store=store,
+            checkpoints=store,
+            environment=Environment(each, platform="", own_python=True, seen_at=str(self.path)),
+            read_object=AsyncMock(),
+            container=self._reach(),
         )
         feeder = Feeder("r", each, runner, exchange=self.exchange, slots=lambda: slots, is_active=lambda: True)
         task = asyncio.create_task(feeder.run())
@@ -94,7 +160,7 @@ class Node:
             task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 await task
-            runner.close()
+            await runner.close()
 
     async def result(self) -> tuple[pb.ItemResult, dict[str, str]]:
         """The next one, with the files in its archive."""

@@ -3,13 +3,13 @@
 feeders    keeps one feeder for each such replica of the node
 feeder     asks for items, decides when each starts, and reports; it touches no file
 estimates  how long items and their transfers take, and how many to fetch ahead
-runner     runs items in a replica, with the transfers of their files
+runner     stages items and stores their results
+slots      starts them in their views, and takes them out
+script     the shell script that starts an item
 transfers  reads files through the cache, and serves them to other nodes
 routes     chooses between the client, other nodes and the coordinators; it touches no file
 directory  the directory that the agent shares with the replica
-bundle     the files that a node has received, with their index
-project    those that all items get, of which the large ones are shared
-view       the private tree of one item, and what the item has changed in it
+views      what an item sees of the user's files, and what it has done to them
 result     the archive that goes back
 
 The replica runs only a shell loop, `agent/runtime/batch_shell.py`, so any image with `sh` will do. Nothing is

@@ -49,7 +49,7 @@ class Collected(NamedTuple):
     checkpoint: str = ""
     problem: InvalidArgument | None = None
     unsaved: str = ""  # why its checkpoint was not stored
-    is_void: bool = False  # another item changed a shared file, so the attempt says nothing about this one
+    void: str = ""  # why the attempt says nothing about the item
 
 
 class Excess(NamedTuple):
@@ -66,12 +66,8 @@ class Runner(Protocol):
     @property
     def problem(self) -> str: ...
 
-    @property
-    def ahead_max(self) -> int:
-        """Returns how many items may be staged before a slot is free for them."""
-
-    async def open(self) -> Sequence[tuple[Task, bool]]:
-        """Prepares the replica, and returns the items that it has already, and whether each has started."""
+    async def open(self) -> Sequence[tuple[Task, int]]:
+        """Prepares the replica, and returns the items that it has, with the slots of those that have started."""
 
     def listen(self, on_end: Callable[[Task], None]) -> None:
         """Arranges for `on_end` to be called for each item that has ended, or ends."""
@@ -180,10 +176,10 @@ class Feeder:
             while not (await asyncio.wait([opening], timeout=RENEW_S))[0]:
                 with contextlib.suppress(CloudlessError):
                     await self._tell_problem()
-            for task, has_started in opening.result():
+            for task, slot in opening.result():
                 held = self._hold(task)
-                if has_started:
-                    self._occupy(held)
+                if slot:
+                    self._occupy(held, slot)
                 else:
                     self._ready.append(held)
             self.runner.listen(self._on_end)
@@ -222,7 +218,7 @@ class Feeder:
         """Returns how many items to hold beyond those that run."""
         if self.each.at_most_once or self._is_stalled():
             return 0
-        return min(self._estimates.items_ahead(self.slots()), self.runner.ahead_max)
+        return self._estimates.items_ahead(self.slots())
 
     def _is_stalled(self) -> bool:
         """Returns whether every slot has had an item, and no copy, for at least STALL_S."""
@@ -254,9 +250,9 @@ class Feeder:
         for held in copies[: max(0, len(self._ready) + len(self._running) - ending - self.slots())]:
             self._drop(held)
 
-    def _occupy(self, held: _Held) -> None:
+    def _occupy(self, held: _Held, lowest: int = 1) -> None:
         """Gives the item the lowest free slot, and records it as running."""
-        held.slot = next(slot for slot in itertools.count(1) if slot not in self._running)
+        held.slot = next(slot for slot in itertools.count(lowest) if slot not in self._running)
         held.started_s, self._running[held.slot] = self._now_s(), held
 
     def _fill(self) -> None:
@@ -347,8 +343,8 @@ class Feeder:
 
     def _verdict(self, held: _Held, found: Collected) -> tuple[pb.ItemOutcome, str, str]:
         """Returns the outcome, error code and message of an item that has ended."""
-        if found.is_void:
-            return pb.ITEM_OUTCOME_INTERRUPTED, "Interrupted", "another item changed a file that it shared"
+        if found.void:
+            return pb.ITEM_OUTCOME_INTERRUPTED, "Interrupted", found.void
         if held.excess is not None:
             return pb.ITEM_OUTCOME_FAILED, held.excess.code, held.excess.message
         if found.problem is not None:

@@ -12,16 +12,19 @@ import structlog
 
 from cloudless.agent.core.pressure import Resource
 from cloudless.agent.runtime import batch_shell
-from cloudless.agent.runtime_api import Runtime, Sandbox
+from cloudless.agent.runtime_api import ExecRequest, Runtime, Sandbox, StepDirectory
 from cloudless.agent.steps.artifacts import Artifacts, blocking
 from cloudless.agent.steps.batches import output
-from cloudless.agent.steps.batches.directory import Directory, name_of
+from cloudless.agent.steps.batches.directory import Directory
 from cloudless.agent.steps.batches.environment import Environment
 from cloudless.agent.steps.batches.feeder import Feeder
 from cloudless.agent.steps.batches.item_watch import Gauges, ItemWatch
 from cloudless.agent.steps.batches.runner import ShellRunner
+from cloudless.agent.steps.batches.script import name_of
 from cloudless.agent.steps.batches.transfers import Sharing, Transfers
 from cloudless.agent.steps.batches.usage import Meter
+from cloudless.agent.steps.batches.views.mounted import Container
+from cloudless.agent.steps.batches.views.source import Source
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1.session_pb2 import ItemOutputOpen
 from cloudless.batch.core import batch_names, batches
@@ -34,6 +37,7 @@ log = structlog.get_logger(__name__)
 
 DRAIN_S: Final = 20.0  # how long the removal of a replica waits for its last results
 _RESTART_S: Final = 5.0
+_VIEWS: Final = "batch.views"  # beside the batch's directory, so that it goes with the replica, which cannot reach it
 
 
 @dataclass(eq=False)
@@ -98,16 +102,16 @@ class Feeders:
         """Feeds a replica until cancelled. Logs any error and starts again, as a crash would recur at each start."""
         while True:
             try:
-                await self._feed(assignment, is_process=status.runtime == "process")
+                await self._feed(assignment, runtime=status.runtime)
             except (CloudlessError, OSError) as error:
                 log.warning("batch.not_fed", replica=assignment.replica_id, cause=str(error))
             except Exception:
                 log.exception("batch.feeder_failed", replica=assignment.replica_id)
             await asyncio.sleep(_RESTART_S)
 
-    async def _feed(self, assignment: Assignment, *, is_process: bool) -> None:
+    async def _feed(self, assignment: Assignment, *, runtime: str) -> None:
         """Builds and runs the replica's feeder, transfers and watch; keeps its environment if drained."""
-        replica_id, spec = assignment.replica_id, assignment.spec
+        replica_id, spec, is_process = assignment.replica_id, assignment.spec, runtime == "process"
         assert spec.batch is not None
         each, platform = spec.batch.each, batch_shell.python_platform()
         sandbox = Sandbox(replica_id, assignment.namespace, assignment.workload, assignment.generation, spec)
@@ -119,12 +123,15 @@ class Feeders:
         use = partial(self.call, "Artifact", "UseReplicaArtifact")
         transfers = Transfers(replica_id, use, namespace=assignment.namespace, sharing=self.sharing)
         runner = ShellRunner(
-            directory := Directory(shared.path, each, environment, mask=lambda text: _masked(assignment, text)),
+            directory := Directory(shared.path),
             each,
-            transfers,
+            Source(transfers, shared.path.with_name(_VIEWS) / "store"),
+            store=transfers,
             checkpoints=Artifacts(replica_id, use),
             environment=environment,
             read_object=partial(self.read_object, assignment),
+            container=self._container(sandbox, shared) if runtime == "containerd" else None,
+            mask=lambda text: _masked(assignment, text),
         )
 
         def slots() -> int:
@@ -133,7 +140,7 @@ class Feeders:
             share = 1 + others
             return batches.slots_of(each, cpu_millis=lent.cpu_millis // share, memory_bytes=lent.memory_bytes // share)
 
-        meter = Meter(self.runtime, sandbox, shared.path, is_tmp=is_process)
+        meter = Meter(self.runtime, sandbox, shared.path, place_of=runner.place_of, is_tmp=is_process)
         feeder = self._feeders[replica_id] = Feeder(
             replica_id,
             each,
@@ -156,10 +163,33 @@ class Feeders:
         finally:
             del self._feeders[replica_id], self._watches[replica_id], self._directories[replica_id]
             await cancel_all(tasks)
-            with contextlib.closing(runner), contextlib.closing(transfers):
+            async with contextlib.AsyncExitStack() as stack:
+                stack.callback(transfers.close)
+                stack.push_async_callback(runner.close)
                 if replica_id in self._drained:
                     self._drained.remove(replica_id)
                     await blocking(environment.keep, directory.root)
+
+    def _container(self, sandbox: Sandbox, shared: StepDirectory) -> Container:
+        replica_id, name = sandbox.replica_id, sandbox.spec.containers[0].name
+
+        async def first_process() -> int:
+            try:
+                return (await self.runtime.files(replica_id, name)).pid
+            except CloudlessError as error:
+                raise OSError(error.message) from None
+
+        async def run(command: Sequence[str]) -> None:
+            try:
+                session = await self.runtime.exec(ExecRequest(replica_id, name, command))
+                try:
+                    await session.wait()
+                finally:
+                    await session.close()
+            except CloudlessError as error:
+                raise OSError(error.message) from None
+
+        return Container(first_process, run, shared.path, shared.seen_at)
 
 
 def _masked(assignment: Assignment, text: str) -> str:

@@ -210,6 +210,19 @@ class Routes:
             return zlib.decompressobj().decompress(data, length) if len(data) < length else data[:length]
         return data
 
+    async def ask(self, name: str, question: str) -> bytes | None:
+        """Asks the client once, directly or through a coordinator, where its answer then appears under `name`. Returns
+        None if there is none yet."""
+        await self.refresh()
+        for party in await self._reached(is_client=True, waits=True) if question else ():
+            answer, data = await self._ask(party, Request(name, 0, question=question))
+            if answer is not Answer.NO:
+                return data if answer is Answer.OK else None
+        get = pb.GetArtifactRequest(name=name, is_wanted=bool(question), question=question)
+        with contextlib.suppress(NotFound):
+            return await self.use(pb.UseReplicaArtifactRequest(get=get))
+        return None
+
     async def put(self, put: pb.PutArtifactRequest) -> None:
         """Delivers a part of a result. With two clients it is not known which collects it, so neither gets it."""
         await self.refresh()

@@ -1,245 +1,269 @@
-"""Runs items in a warm replica: stages their files, talks to the shell loop, and stores what they leave."""
+"""Runs items in a warm replica: opens its views, stages the items' files, and stores what they leave."""
 
 import asyncio
 import contextlib
 import os
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+import posixpath
+import re
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
+from dataclasses import KW_ONLY, dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
+
+import structlog
 
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.artifacts import Artifacts, blocking
-from cloudless.agent.steps.batches.bundle import Given, Receiver
-from cloudless.agent.steps.batches.directory import CHECKPOINT, INPUT, STDIN, Directory, name_of
+from cloudless.agent.steps.batches.directory import Directory
 from cloudless.agent.steps.batches.environment import Environment
 from cloudless.agent.steps.batches.feeder import Collected, Task
-from cloudless.agent.steps.batches.project import PROJECT
-from cloudless.agent.steps.batches.view import OWN
+from cloudless.agent.steps.batches.result import Changes, Packing
+from cloudless.agent.steps.batches.script import CHECKPOINT, STDIN, Scripts, name_of
+from cloudless.agent.steps.batches.slots import Slots
+from cloudless.agent.steps.batches.views.base import WORK, Views, trace_of
+from cloudless.agent.steps.batches.views.mounted import Container, MountedViews
+from cloudless.agent.steps.batches.views.source import Refused, Source
+from cloudless.agent.steps.batches.views.stand_ins import StandInViews
 from cloudless.agent.steps.checkpoint import Checkpoint
-from cloudless.agent.steps.shared_files import filling
-from cloudless.aio.tasks import cancel_all
-from cloudless.batch.core import batch_files, batches
+from cloudless.agent.steps.shared_files import entered, remove
+from cloudless.archive import tarstream
+from cloudless.batch.core import artifacts, batch_files, batches
 from cloudless.batch.core.artifacts import Span
+from cloudless.batch.core.facts import Facts, Layout
+from cloudless.core.replacing import replace
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound
+from cloudless.host.files import opened
+
+log = structlog.get_logger(__name__)
 
 _RETRY_S: Final = 5.0
-_FILES_AT_ONCE: Final = 8
-_TICK_S: Final = 0.01  # of the clock that dates files: a change within the tick in which a file was made may not show
+_POLL_S: Final = 0.01
+_OF_0_4: Final = "release 0.4 has sent it; repeat the command with the current cloudlessctl"
+_EXPLAINING: Final = (
+    batch_files.FILE_NOT_SENT,
+    batch_files.NO_TRUE_VIEW,
+    batches.PROGRAM_MISSING,
+    batches.INPUT_MISSING,
+)
 
 type ReadObject = Callable[[batches.Item, Path, Sequence[str]], Awaitable[None]]
 """Copies an item's object from the replica's bucket to a path below a directory. Raises InvalidArgument."""
 
 
-class ShellRunner:
-    """Implements `feeder.Runner`. `store` moves inputs and results, and `checkpoints` what other nodes must find. Call
-    `close` when done."""
+class _Files(NamedTuple):
+    """Holds the paths that came with an item, and the digests of the contents that it has and that it has read."""
 
-    def __init__(
-        self,
-        directory: Directory,
-        each: BatchCommand,
-        store: Artifacts,
-        *,
-        checkpoints: Artifacts,
-        environment: Environment,
-        read_object: ReadObject,
-    ) -> None:
-        self._directory, self._each, self._store, self._checkpoint_store = directory, each, store, checkpoints
-        self._environment, self._read_object = environment, read_object
-        self._started: dict[bytes, Task] = {}
-        self._checkpoints: dict[str, Checkpoint] = {}  # by item
-        self._views_lock = asyncio.Lock()
-        self._pipes: list[int] = []
-        self._unread, self._unsent, self._problem = b"", b"", ""
+    given: Collection[str]
+    held: list[str]
+    read: list[str]
+
+
+@dataclass(eq=False)
+class ShellRunner:
+    """Implements `feeder.Runner`. `store` moves inputs and results, and `checkpoints` what other nodes must find. The
+    parent of the source's directory is the agent's alone. `container` is None where nothing can be mounted. `mask` is
+    as in `Packing`. Call `close` when done."""
+
+    directory: Directory
+    each: BatchCommand
+    source: Source
+    _: KW_ONLY
+    store: Artifacts
+    checkpoints: Artifacts
+    environment: Environment
+    read_object: ReadObject
+    container: Container | None = None
+    mask: Callable[[str], str] = str
+    _files: dict[str, _Files] = field(default_factory=dict, init=False)  # by item, like the next
+    _checkpoints: dict[str, Checkpoint] = field(default_factory=dict, init=False)
+
+    def __post_init__(self) -> None:
+        self._slots, self._directory_lock = Slots(self.directory), asyncio.Lock()
+        self._resources = contextlib.AsyncExitStack()
+        self._problem, self._is_of_0_4 = "", False
 
     @property
     def problem(self) -> str:
-        return self._problem or self._store.problem or self._checkpoint_store.problem
+        return self._problem or self.source.problem or self.store.problem or self.checkpoints.problem
 
-    @property
-    def ahead_max(self) -> int:
-        return self._directory.project.ahead_max
+    async def close(self) -> None:
+        await self._slots.close()
+        await self._resources.aclose()
+        self.directory.close()
 
-    def close(self) -> None:
-        """Closes the pipes to the shell loop and the directory, without stopping any item."""
-        loop = asyncio.get_running_loop()
-        for pipe in self._pipes:
-            loop.remove_reader(pipe)
-            loop.remove_writer(pipe)
-            os.close(pipe)
-        self._directory.close()
-
-    async def open(self) -> Sequence[tuple[Task, bool]]:
-        """Installs the batch's files, and returns each recovered item with whether it has started."""
-        await self._install()
-        found = await blocking(self._directory.recover)
-        self._started = {name_of(task).encode(): task for task, has_started, _ in found if has_started}
-        self._unread = b"".join(name_of(task).encode() + b"\n" for task, _, has_ended in found if has_ended)
-        return [(task, has_started) for task, has_started, _ in found]
-
-    def listen(self, on_end: Callable[[Task], None]) -> None:
-        """Starts watching the shell's pipe, and calls `on_end` for each item that has ended or ends."""
-        asyncio.get_running_loop().add_reader(self._pipes[1], self._on_done, on_end)
-        self._on_done(on_end)
-
-    async def _install(self) -> None:
-        """Installs the batch's files and environment and opens the pipes, and retries until that succeeds."""
-        each, directory = self._each, self._directory
+    async def open(self) -> Sequence[tuple[Task, int]]:
+        """Installs the batch's environment and opens its views, and retries until that succeeds."""
         while True:
             try:
-                if each.files and not directory.has_project():
-                    with contextlib.ExitStack() as stack:
-                        bundle = await blocking(stack.enter_context, filling(directory.root, PROJECT, writable=False))
-                        await self._receive(each.files, bundle)
-                        await blocking(stack.close)
-                await self._environment.install(directory.root, self._store)
-                while not directory.knows_user():  # noqa: ASYNC110 - the loop makes a file, in another process
-                    await asyncio.sleep(2 * _TICK_S)
-                await blocking(directory.open_project)
-                for name in (batch_shell.QUEUE, batch_shell.DONE)[len(self._pipes) :]:
-                    self._pipes.append(directory.pipe(name))
+                await self._install()
                 break
+            except Refused as error:
+                self._problem = f"it cannot show your files: {error}"
             except (OSError, ValueError, CloudlessError) as error:
                 self._problem = f"cannot install the batch's files: {error}"
-                await asyncio.sleep(_RETRY_S)
-                if batches.CLIENT_AWAY in self._problem:  # the next attempt fails at once, or has found a client
-                    self._problem = ""
-        self._problem = ""
+            await self._resources.aclose()
+            await asyncio.sleep(_RETRY_S)
+            if batches.CLIENT_AWAY in self._problem:  # the next attempt fails at once, or has found a client
+                self._problem = ""
+        self._problem, found = "", await blocking(self.directory.recover)
+        for item in found:
+            if self._is_of_0_4:
+                self._slots.faults[name_of(item.task)] = InvalidArgument(_OF_0_4, reason=batches.INPUT_MISSING)
+            elif not item.slot or not self._views.is_mounted:
+                with contextlib.suppress(NotFound, OSError, ValueError, InvalidArgument):  # its view asks again
+                    await self._hold_files(item.task)
+        return await self._slots.open(self._views, found)
 
-    async def _receive(self, span: str, bundle: int) -> list[Given]:
-        """Downloads an archive and the supplied files that it names into a bundle, and returns the entries."""
+    async def _install(self) -> None:
+        each, source = self.each, self.source
+        source.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        try:
+            told = await source.load(each.files) if each.files else Facts()
+        except ValueError:
+            told = Facts()
+        self._is_of_0_4, layout = told.layout is None, told.layout or Layout()
+        each = self.each = replace(each, directory=layout.directory)  # whose name need not be Unicode
+        await source.hold(told, fetches=False)
+        await self.environment.install(self.directory.root, self.store)
+        while not self.directory.has_loop():  # noqa: ASYNC110 - the loop makes a file, in another process
+            await asyncio.sleep(_POLL_S)
+        shared = {*told.data, *told.spans}
+        views = self._views = await self._open_views(layout, shared)
+        self._works = self._resources.enter_context(opened(views.directory, os.O_RDONLY | os.O_DIRECTORY))
+        lines = self.environment.shell_lines()
+        self._scripts = Scripts(each, layout, lines, is_mounted=views.is_mounted, shared=shared)
+        root = re.compile(re.escape(f"{self.environment.seen_at}/{batch_shell.VIEW}".encode()) + rb"[0-9]+")
+        self._packing = Packing(each, layout, self.mask, source.known_entry, None if views.is_mounted else root)
 
-        async def fetch(left: Iterator[tuple[str, Span]]) -> None:
-            """Downloads each remaining content into a file of the receiver."""
-            for content, supplied in left:
-                with receiver.create(content) as file:
-                    await self._store.read(supplied, file.write)
-
-        with contextlib.closing(Receiver(bundle)) as receiver:
-            await self._store.read(Span.parse(span), receiver.feed)
-            left, count = iter(receiver.supplied.items()), min(len(receiver.supplied), _FILES_AT_ONCE)
-            fetching = [asyncio.create_task(fetch(left)) for _ in range(count)]
+    async def _open_views(self, layout: Layout, shared: Collection[str]) -> Views:
+        if self.container is not None and not self._is_of_0_4:
+            mounted = MountedViews(self.source.directory.parent, self.source, layout, self.container)
+            self._resources.push_async_callback(mounted.close)
             try:
-                await asyncio.gather(*fetching)
-            finally:
-                await cancel_all(fetching)
-            return await blocking(receiver.finish)
+                await mounted.open()
+            except OSError as error:
+                log.info("batch.view_not_mounted", cause=str(error))
+                await self._resources.aclose()
+            else:
+                return mounted
+        stand_ins = StandInViews(self.directory.path, self.source, self.each, shared, self._slots.interrupt)
+        self._resources.push_async_callback(stand_ins.close)
+        if not self._is_of_0_4:
+            await stand_ins.open()
+        return stand_ins
+
+    def listen(self, on_end: Callable[[Task], None]) -> None:
+        self._slots.listen(on_end)
 
     async def stage(self, tasks: Sequence[Task]) -> None:
-        """Prepares the items' views and downloads their files; a failure raises InvalidArgument."""
-        directory = self._directory
+        """Prepares the items' directories and downloads their files; a failure raises InvalidArgument."""
 
-        def prepare() -> bool:
-            """Prepares the items, commits those without downloads, and returns whether files were created."""
-            has_made_files = False
+        def commit(task: Task) -> None:
+            script = self._scripts.of(task, self._files[name_of(task)].given if task.item.tree else ())
+            self.directory.commit(task, script, is_durable=self.each.at_most_once)
+
+        def prepare() -> None:
             for task in tasks:
-                has_made_files |= directory.prepare(task)
+                self.directory.prepare(task)
                 if not _has_downloads(task):
-                    directory.commit(task)
-            return has_made_files
+                    commit(task)
 
+        if self._is_of_0_4:
+            raise InvalidArgument(_OF_0_4, reason=batches.INPUT_MISSING)
         try:
-            async with self._views_lock:
-                has_made_files = await blocking(prepare)
+            async with self._directory_lock:
+                await blocking(prepare)
             for task in filter(_has_downloads, tasks):
                 await self._fetch(task)
-                await blocking(directory.commit, task)
+                await blocking(commit, task)
         except NotFound as error:
             raise InvalidArgument(error.message, reason=batches.INPUT_MISSING) from None
         except (OSError, ValueError) as error:
             cause = getattr(error, "strerror", error)
             raise InvalidArgument(f"cannot write its files: {cause}", reason="InputNotWritten") from None
-        if has_made_files or any(map(_has_downloads, tasks)):
-            await asyncio.sleep(_TICK_S)
 
     async def _fetch(self, task: Task) -> None:
-        """Downloads an item's own files, standard input and checkpoint into its directory."""
-        directory, item = self._directory, task.item
-        if item.file or item.object or item.tree:
-            with directory.own_bundle(task) as bundle:
-                entries = await self._receive(item.tree, bundle) if item.tree else []
-            if item.file:
-                await self._download(item.file, task, OWN, INPUT)
-            elif item.object:
-                await self._read_object(item, directory.path, (name_of(task), OWN, INPUT))
-            if item.file or item.object:
-                entries = await blocking(directory.index_input, task, entries)
-            await blocking(directory.add_own, task, entries)
-        if item.stdin:
-            await self._download(item.stdin, task, STDIN)
+        """Downloads an item's own files, standard input and checkpoint."""
+        await self._hold_files(task)
+        if task.item.stdin:
+            with await blocking(self.directory.create, task, STDIN) as file:
+                await self.store.read(Span.parse(task.item.stdin), file.write)
         if task.checkpoint:
             await self._checkpoint(task).restore(task.checkpoint)
 
-    async def _download(self, span: str, task: Task, *path: str) -> None:
-        """Creates a file at the path in the item's directory, and fills it from the artifact span."""
-        with await blocking(self._directory.create, task, *path) as file:
-            await self._store.read(Span.parse(span), file.write)
+    async def _hold_files(self, task: Task) -> None:
+        item = task.item
+        told = await self.source.load(item.tree) if item.tree else Facts()
+        given = {path for path, entry in told.entries.items() if entry is not None}
+        files = self._files[name_of(task)] = _Files(given, await self.source.hold(told, fetches=True), [])
+        if item.object:
+            if not (parts := tarstream.parts(item.text)):
+                raise InvalidArgument(f"{item.text[:200]!r} is no path in the item's directory", reason="BadInput")
+            given.add(path := posixpath.join(self.each.directory, *parts))
+            files.held.append(
+                await self.source.hold_file(path, lambda to: self.read_object(item, to.parent, (to.name,)))
+            )
 
     def start(self, task: Task, slot: int) -> None:
-        """Tells the shell loop to start the item in the slot, without waiting for it."""
-        self._started[name_of(task).encode()] = task
-        self._send(f"start {name_of(task)} {slot}\n")
+        self._slots.start(task, slot, files.given if (files := self._files.get(name_of(task))) else ())
 
     def stop(self, task: Task) -> None:
-        self._send(f"stop {name_of(task)}\n")
+        self._slots.stop(task)
 
-    def _send(self, line: str = "") -> None:
-        """Writes a line to the shell loop's pipe, and buffers what does not fit, as while the loop is frozen."""
-        loop, queue, was_waiting = asyncio.get_running_loop(), self._pipes[0], bool(self._unsent)
-        self._unsent += line.encode()
-        with contextlib.suppress(BlockingIOError):
-            self._unsent = self._unsent[os.write(queue, self._unsent) :]
-        if self._unsent:
-            loop.add_writer(queue, self._send)
-        elif was_waiting:
-            loop.remove_writer(queue)
+    def place_of(self, task: Task) -> tuple[Path, tuple[str, ...]]:
+        """Returns where an item writes in its view, as a directory and the names below it."""
+        slot = self._slots.slot_of(task)
+        return self._views.directory, self._views.path_of(slot) if slot else (name_of(task), WORK)
 
-    def _on_done(self, on_end: Callable[[Task], None]) -> None:
-        """Reads the names of ended items from the shell's pipe, and calls `on_end` for each."""
-        with contextlib.suppress(BlockingIOError):
-            self._unread += os.read(self._pipes[1], 65536)
-        *names, rest = self._unread.split(b"\n")
-        self._unread = rest[:256]
-        for name in names:
-            if (task := self._started.pop(name, None)) is not None:
-                on_end(task)
+    def _examine(self, task: Task) -> Changes:
+        try:
+            changes = Changes()
+            if (trace := trace_of(self._works, name := name_of(task))) is not None:
+                if name in self._files:
+                    self._files[name].read.extend(
+                        state for state in trace.seen.values() if artifacts.DIGEST.fullmatch(state)
+                    )
+                with entered(self._works, name) as place:
+                    changes = self._packing.changes(place, trace)
+            if not self._views.is_mounted:
+                with entered(self.directory.root, name) as item:
+                    changes.problem = changes.problem or self._packing.strays(item)
+        except OSError as error:
+            return Changes(problem=InvalidArgument(f"cannot read its files: {error}", reason="InvalidFiles"))
+        except InvalidArgument as error:
+            return Changes(problem=error)
+        return changes
+
+    def _archive(self, task: Task, changes: Changes, status: int | None) -> Iterator[bytes]:
+        with entered(self.directory.root, name := name_of(task)) as item, contextlib.ExitStack() as stack:
+            work = stack.enter_context(entered(self._works, name, WORK)) if changes.written else None
+            yield from self._packing.archive(item, work, changes, succeeded=status == 0 and not changes.problem)
 
     async def collect(self, tasks: Sequence[Task]) -> list[Collected]:
         """Uploads the results and checkpoints of ended items, and returns each item's status and spans."""
-        directory = self._directory
-        statuses, examined = await blocking(
-            lambda: ([directory.status(task) for task in tasks], [directory.examine(task) for task in tasks])
-        )
-        if directory.project.linked:
-            async with self._views_lock:
-                if await blocking(directory.drop_damaged_project):
-                    await self._install()
-        valid = [at for at, task in enumerate(tasks) if not directory.is_void(task)]
-        spans: dict[int, str | Exception] = {}
-        for group in dict.fromkeys(tasks[at].group for at in valid):
-            own = [at for at in valid if tasks[at].group == group]
-            contents = [
-                directory.result(tasks[at], examined[at][0], succeeded=statuses[at] == 0 and not examined[at][1])
-                for at in own
-            ]
-            spans.update(zip(own, await self._store.write(group, contents), strict=True))
-        found = []
-        for at, (task, status) in enumerate(zip(tasks, statuses, strict=True)):
-            if at not in spans:
-                found.append(Collected(status, is_void=True))
-                continue
-            checkpoint = unsaved = ""
-            if status != 0 and not task.speculative:
-                checkpoint, unsaved = await self.save_checkpoint(task), self._checkpoint(task).problem
-            span, problem = spans[at], examined[at][1]
-            if isinstance(span, Exception):
-                span, problem = "", problem or InvalidArgument(f"cannot read its files: {span}", reason="InvalidFiles")
-            # A file that did not go along explains a failure. Other problems only follow from it.
-            if status != 0 and problem is not None and problem.reason != batch_files.FILE_NOT_SENT:
-                problem = None
-            found.append(Collected(status, span, checkpoint, problem, unsaved))
-        return found
+        for task in tasks:
+            self._files.setdefault(name_of(task), _Files((), [], []))
+        examined = await blocking(lambda: {task: (self._examine(task), self.directory.status(task)) for task in tasks})
+        spans: dict[Task, str | Exception] = {}
+        for group in dict.fromkeys(task.group for task in tasks):
+            own = [task for task in tasks if task.group == group]
+            archives = [self._archive(task, *examined[task]) for task in own]
+            spans.update(zip(own, await self.store.write(group, archives), strict=True))
+        return [await self._collected(task, *examined[task], spans[task]) for task in tasks]
+
+    async def _collected(self, task: Task, changes: Changes, status: int | None, span: str | Exception) -> Collected:
+        if isinstance(fault := self._slots.faults.get(name_of(task)), OSError):
+            return Collected(status, void=f"its view has failed: {fault}")
+        checkpoint = unsaved = ""
+        if status != 0 and not task.speculative:
+            checkpoint, unsaved = await self.save_checkpoint(task), self._checkpoint(task).problem
+        problem = changes.problem
+        if isinstance(span, Exception):
+            span, problem = "", problem or InvalidArgument(f"cannot read its files: {span}", reason="InvalidFiles")
+        if status != 0 and problem is not None and problem.reason not in _EXPLAINING:  # it follows from the failure
+            problem = None
+        return Collected(status, span, checkpoint, fault or problem, unsaved)
 
     async def save_checkpoint(self, task: Task) -> str:
         return await self._checkpoint(task).save(task.group)
@@ -247,15 +271,24 @@ class ShellRunner:
     def _checkpoint(self, task: Task) -> Checkpoint:
         """Returns the item's checkpoint handle, which it creates on first use, without transferring data."""
         if (name := name_of(task)) not in self._checkpoints:
-            self._checkpoints[name] = Checkpoint(self._checkpoint_store, self._directory.root, (name, CHECKPOINT))
+            self._checkpoints[name] = Checkpoint(self.checkpoints, self.directory.root, (name, CHECKPOINT))
         return self._checkpoints[name]
 
     async def discard(self, tasks: Sequence[Task]) -> None:
-        """Forgets the items' checkpoint handles, and discards the items' local directories."""
-        for task in tasks:
-            self._checkpoints.pop(name_of(task), None)
-        async with self._views_lock:
-            await blocking(self._directory.discard, tasks)
+        """Forgets the items, and deletes their files."""
+        for name in map(name_of, tasks):
+            self._checkpoints.pop(name, None)
+            self._slots.faults.pop(name, None)
+            if (files := self._files.pop(name, None)) is not None:
+                self.source.release(files.held, files.read)
+
+        def delete() -> None:
+            self.directory.discard(tasks)
+            for name in map(name_of, tasks) if self._views.is_mounted else ():
+                remove(self._works, name)
+
+        async with self._directory_lock:
+            await blocking(delete)
 
 
 def _has_downloads(task: Task) -> bool:

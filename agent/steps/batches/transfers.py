@@ -128,6 +128,9 @@ class Transfers(Artifacts):
             if not await self._read_cached(span, write):
                 await self._download(span, write, is_shared=is_shared)
 
+    async def ask(self, name: str, question: str) -> bytes | None:
+        return await self._routes.ask(name, question)
+
     async def _read_small(self, span: Span, write: Callable[[bytes], object]) -> None:
         """Reads a small span through a read-ahead window, as the archives of a page's items lie in the order of use."""
         part, offset, length = next(span.ranges())

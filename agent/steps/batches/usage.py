@@ -1,6 +1,6 @@
 """Measures the disk space and memory that the items of a warm replica hold.
 
-A file is an item's doing if it has changed since the item started, and has no second name, as a shared model has. Only
+A file is an item's doing if it has changed since the item started. Only
 directories are opened, and no link is followed.
 """
 
@@ -9,7 +9,7 @@ import os
 import re
 import stat
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -17,8 +17,9 @@ from typing import Final, NamedTuple
 from cloudless.agent.runtime import process_trees
 from cloudless.agent.runtime_api import Runtime, Sandbox
 from cloudless.agent.steps.artifacts import blocking
-from cloudless.agent.steps.batches.directory import is_agents, name_of
+from cloudless.agent.steps.batches.directory import is_agents
 from cloudless.agent.steps.batches.feeder import Task
+from cloudless.agent.steps.batches.script import TMP, name_of
 from cloudless.agent.steps.shared_files import entered
 from cloudless.errors import CloudlessError
 from cloudless.host.files import opened
@@ -49,6 +50,7 @@ class Meter:
     sandbox: Sandbox
     path: Path
     _: KW_ONLY
+    place_of: Callable[[Task], tuple[Path, Sequence[str]]]  # where an item writes in its view
     is_tmp: bool
 
     def __post_init__(self) -> None:
@@ -67,10 +69,9 @@ class Meter:
 
         def delete() -> None:
             """Deletes the files that the item has written in its working and temporary directories."""
-            for part in ("work", "tmp"):
-                for directory, name, _ in self._written(task, part):
-                    with contextlib.suppress(OSError):
-                        os.unlink(name, dir_fd=directory)
+            for directory, name, _ in self._written(task, TMP):
+                with contextlib.suppress(OSError):
+                    os.unlink(name, dir_fd=directory)
 
         await blocking(delete)
 
@@ -122,28 +123,26 @@ class Meter:
         return None
 
     def _written(self, task: Task, *part: str) -> Iterator[tuple[int, str, os.stat_result]]:
-        """Yields the directory descriptor, name and status of each file changed since the item started."""
+        """Yields the directory descriptor, name and status of each file changed since the item started, in its view
+        and in that part of its directory."""
         if (started := self._status(task, _STARTED)) is None:
             return
-        with (
-            contextlib.suppress(OSError),
-            opened(self.path, _DIRECTORY) as root,
-            entered(root, name_of(task), *part) as top,
-        ):
-            yield from _changed(top, started.st_mtime_ns)
+        for path, names in ((self.path, (name_of(task), *part)), self.place_of(task)):
+            with contextlib.suppress(OSError), opened(path, _DIRECTORY) as root, entered(root, *names) as top:
+                yield from _changed(top, started.st_mtime_ns)
 
 
 def _changed(
     directory: int, since_ns: int, *, depth: int = 0, skips_items: bool = False
 ) -> Iterator[tuple[int, str, os.stat_result]]:
-    """Yields the directory, name and status of each entry changed since `since_ns`, except hard-linked files."""
+    """Yields the directory, name and status of each entry changed since `since_ns`."""
     for name in os.listdir(directory):
         if skips_items and is_agents(name):
             continue
         with contextlib.suppress(OSError):  # the item goes on meanwhile
             status = os.stat(name, dir_fd=directory, follow_symlinks=False)
             is_directory = stat.S_ISDIR(status.st_mode)
-            if status.st_ctime_ns > since_ns and (is_directory or status.st_nlink == 1):
+            if status.st_ctime_ns > since_ns:
                 yield directory, name, status
             if is_directory and depth < _DEPTH_MAX:
                 with entered(directory, name) as inner:

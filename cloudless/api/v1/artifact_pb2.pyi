@@ -26,7 +26,7 @@ class PutArtifactResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class GetArtifactRequest(_message.Message):
-    __slots__ = ("namespace", "workflow", "name", "part", "offset", "length", "is_wanted")
+    __slots__ = ("namespace", "workflow", "name", "part", "offset", "length", "is_wanted", "question", "is_own")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -34,6 +34,8 @@ class GetArtifactRequest(_message.Message):
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     LENGTH_FIELD_NUMBER: _ClassVar[int]
     IS_WANTED_FIELD_NUMBER: _ClassVar[int]
+    QUESTION_FIELD_NUMBER: _ClassVar[int]
+    IS_OWN_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     workflow: str
     name: str
@@ -41,7 +43,9 @@ class GetArtifactRequest(_message.Message):
     offset: int
     length: int
     is_wanted: bool
-    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., name: _Optional[str] = ..., part: _Optional[int] = ..., offset: _Optional[int] = ..., length: _Optional[int] = ..., is_wanted: _Optional[bool] = ...) -> None: ...
+    question: str
+    is_own: bool
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., name: _Optional[str] = ..., part: _Optional[int] = ..., offset: _Optional[int] = ..., length: _Optional[int] = ..., is_wanted: _Optional[bool] = ..., question: _Optional[str] = ..., is_own: _Optional[bool] = ...) -> None: ...
 
 class GetArtifactResponse(_message.Message):
     __slots__ = ("data",)
@@ -64,20 +68,22 @@ class DeleteArtifactsResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class DirectOffer(_message.Message):
-    __slots__ = ("node", "hosts", "port", "certificate", "token", "lacking")
+    __slots__ = ("node", "hosts", "port", "certificate", "token", "lacking", "own_token")
     NODE_FIELD_NUMBER: _ClassVar[int]
     HOSTS_FIELD_NUMBER: _ClassVar[int]
     PORT_FIELD_NUMBER: _ClassVar[int]
     CERTIFICATE_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     LACKING_FIELD_NUMBER: _ClassVar[int]
+    OWN_TOKEN_FIELD_NUMBER: _ClassVar[int]
     node: str
     hosts: _containers.RepeatedScalarFieldContainer[str]
     port: int
     certificate: str
     token: str
     lacking: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, node: _Optional[str] = ..., hosts: _Optional[_Iterable[str]] = ..., port: _Optional[int] = ..., certificate: _Optional[str] = ..., token: _Optional[str] = ..., lacking: _Optional[_Iterable[str]] = ...) -> None: ...
+    own_token: str
+    def __init__(self, node: _Optional[str] = ..., hosts: _Optional[_Iterable[str]] = ..., port: _Optional[int] = ..., certificate: _Optional[str] = ..., token: _Optional[str] = ..., lacking: _Optional[_Iterable[str]] = ..., own_token: _Optional[str] = ...) -> None: ...
 
 class OfferArtifactsRequest(_message.Message):
     __slots__ = ("namespace", "workflow", "offer", "wait_ms")
@@ -92,18 +98,24 @@ class OfferArtifactsRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., offer: _Optional[_Union[DirectOffer, _Mapping]] = ..., wait_ms: _Optional[int] = ...) -> None: ...
 
 class WantedPart(_message.Message):
-    __slots__ = ("name", "part")
+    __slots__ = ("name", "part", "question", "is_own")
     NAME_FIELD_NUMBER: _ClassVar[int]
     PART_FIELD_NUMBER: _ClassVar[int]
+    QUESTION_FIELD_NUMBER: _ClassVar[int]
+    IS_OWN_FIELD_NUMBER: _ClassVar[int]
     name: str
     part: int
-    def __init__(self, name: _Optional[str] = ..., part: _Optional[int] = ...) -> None: ...
+    question: str
+    is_own: bool
+    def __init__(self, name: _Optional[str] = ..., part: _Optional[int] = ..., question: _Optional[str] = ..., is_own: _Optional[bool] = ...) -> None: ...
 
 class OfferArtifactsResponse(_message.Message):
-    __slots__ = ("wanted",)
+    __slots__ = ("wanted", "has_questions")
     WANTED_FIELD_NUMBER: _ClassVar[int]
+    HAS_QUESTIONS_FIELD_NUMBER: _ClassVar[int]
     wanted: _containers.RepeatedCompositeFieldContainer[WantedPart]
-    def __init__(self, wanted: _Optional[_Iterable[_Union[WantedPart, _Mapping]]] = ...) -> None: ...
+    has_questions: bool
+    def __init__(self, wanted: _Optional[_Iterable[_Union[WantedPart, _Mapping]]] = ..., has_questions: _Optional[bool] = ...) -> None: ...
 
 class UseReplicaArtifactRequest(_message.Message):
     __slots__ = ("replica_id", "put", "get", "delete", "offer")

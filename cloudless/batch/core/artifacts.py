@@ -19,12 +19,14 @@ PART_BYTES: Final = 2**20
 PARTS_MAX: Final = 2**20
 MISSING: Final = "ArtifactMissing"
 SHARED_GROUP: Final = "shared"  # of the files that all items of a batch get
+ANSWER_GROUP: Final = "answers"  # to nodes' questions; a name is random, so that only its asker can read it
 NO_ROOM: Final = "ArtifactsFull"
 NODE_GROUP_PREFIX: Final = "run-"  # nodes write only to these groups, so that none can replace a script or an input
 GROUP: Final = re.compile(r"[a-z0-9][a-z0-9-]{0,63}")
 NAME: Final = re.compile(rf"{GROUP.pattern}/{GROUP.pattern}")
 STEP_GROUP: Final = re.compile(rf"{NODE_GROUP_PREFIX}step-([0-9]+)-([0-9]+)-[0-9a-f]+")  # its run and token
-_SPAN: Final = re.compile(rf"({NAME.pattern}):([0-9]{{1,15}}):([0-9]{{1,15}}):([0-9a-f]{{32}})")
+DIGEST: Final = re.compile(r"[0-9a-f]{32}")
+_SPAN: Final = re.compile(rf"({NAME.pattern}):([0-9]{{1,15}}):([0-9]{{1,15}}):({DIGEST.pattern})")
 
 
 def group_of(run_uid: str) -> str:

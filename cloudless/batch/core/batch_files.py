@@ -1,7 +1,6 @@
 """Defines what clients and agents agree on about the files of a batch's items. Pure.
 
-An item works in a view: a private tree that mirrors the part of the user's file system which went along. The archives
-that fill it name each entry by its absolute path. A result names each entry relative to the working directory.
+A result names each entry relative to the working directory.
 """
 
 from __future__ import annotations
@@ -19,14 +18,11 @@ from cloudless.batch.core.batches import FILES
 
 # It begins an absolute path of the user's machine, for which a node puts the root of the view. It is a valid path too.
 VIEW_ROOT: Final = "/././"
-# A stand-in has the name, size and date of a file that did not go along. This attribute of its entry has the size.
-STAND_IN: Final = b"user.cloudless.stand-in"
-# The entry of a file whose content is supplied apart from the archive has its span in this attribute.
-CONTENT: Final = b"user.cloudless.content"
 NOTES: Final = "notes"  # the entry of a result with its `Notes`
 NOTES_BYTES_MAX: Final = 32 * 2**20
 FAILURE_TAIL_BYTES: Final = 64 * 2**10  # of each output of a failed item
-FILE_NOT_SENT: Final = "FileNotSent"
+FILE_NOT_SENT: Final = "FileNotSent"  # a lent node may not have it
+NO_TRUE_VIEW: Final = "NoTrueView"
 _ABOVE: Final = re.compile(r"up([1-9][0-9]?)")
 
 
@@ -35,8 +31,8 @@ class Notes(msgspec.Struct, omit_defaults=True):
 
     deleted: list[str] = []
     dated: dict[str, int] = {}  # files of which only the time has changed, with that time in nanoseconds
-    strays: list[str] = []  # paths of the container that changed while it ran, and that nothing collects
-    with_view_paths: list[str] = []  # returned files that contain the path at which it ran
+    strays: list[str] = []  # hidden files in the home directory, which do not come back
+    seen: dict[str, str] = {}  # the state, as in `facts`, of each absolute path that it has read or tested for
     incomplete: list[str] = []  # files with an attribute or a hard link, which does not come back
 
     def encode(self) -> bytes:
@@ -52,7 +48,7 @@ def notes_of(data: bytes) -> Notes:
         is_shaped = all(isinstance(value, type(getattr(Notes(), name))) for name, value in fields.items())
         has_paths = all(isinstance(path, str) and "\0" not in path for value in fields.values() for path in value)
         has_times = all(isinstance(time_ns, int) and abs(time_ns) < 2**63 for time_ns in notes.dated.values())
-        if is_shaped and has_paths and has_times:
+        if is_shaped and has_paths and has_times and all(isinstance(state, str) for state in notes.seen.values()):
             return notes
     raise tarstream.BadArchive("the notes of the result are not valid")
 

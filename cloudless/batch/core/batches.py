@@ -26,6 +26,7 @@ INPUT_MISSING: Final = "InputMissing"
 CLIENT_AWAY: Final = "the machine that started the batch has its files, and is away; repeat the command there"
 FETCHING: Final = "it is fetching the batch's files"
 COMMAND_NOT_FOUND: Final = "CommandNotFound"
+PROGRAM_MISSING: Final = "ProgramMissing"  # that the user has
 _VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
@@ -35,18 +36,17 @@ class Item(msgspec.Struct, frozen=True, omit_defaults=True):
     text: str = msgspec.field(name="v")  # what {} stands for
     number: int = msgspec.field(name="n", default=0)
     key: str = msgspec.field(name="k", default="")  # by which a client knows it again
-    file: str = msgspec.field(name="f", default="")  # the span with the content of the file at the path `text`
-    object: str = msgspec.field(name="o", default="")  # or the key of that content in the job's bucket
+    object: str = msgspec.field(name="o", default="")  # the key in the job's bucket of the file at the path `text`
     rows: tuple[tuple[str, ...], ...] = msgspec.field(name="r", default=())  # its values, if the command has a `form`
     stdin: str = msgspec.field(name="i", default="")  # the span with its standard input
-    tree: str = msgspec.field(name="t", default="")  # the span with a tar archive of its own files, in gzip
+    tree: str = msgspec.field(name="t", default="")  # the span with the `Facts` of its own files
     size: int = msgspec.field(name="s", default=0)  # of its files and its standard input, in bytes
     etag: str = msgspec.field(name="e", default="")  # that `object` had when it was listed
 
     @property
     def has_files(self) -> bool:
         """Returns whether a node has to download anything for the item."""
-        return bool(self.file or self.object or self.stdin or self.tree)
+        return bool(self.object or self.stdin or self.tree)
 
 
 class Output(msgspec.Struct, frozen=True, omit_defaults=True):

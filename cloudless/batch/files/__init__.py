@@ -1,1 +1,8 @@
-"""Chooses the files of the user's machine that the items of a batch see, and packs them."""
+"""Shows the user's files to the nodes of a batch.
+
+project  the files as they were when the batch began
+layout   the directories that a view takes from this machine
+named    what a command names or imports, which goes along before anything asks for it
+access   what a machine that is not the user's own may have
+answers  what nodes are told
+"""

@@ -4,28 +4,29 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
 import shutil
+import stat
 import tempfile
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from cloudless.archive.tarstream import BadArchive
+from cloudless.archive.tarstream import BadArchive, Kind
 from cloudless.batch import state
-from cloudless.batch.core import artifacts, batch_files, batches
+from cloudless.batch.core import artifacts, batch_files, batches, facts
 from cloudless.batch.core.artifacts import Span
+from cloudless.batch.files import paths
+from cloudless.batch.files.project import Project
 from cloudless.batch.model import MapResult, MapSummary, Observer
 from cloudless.batch.outputs import merge
 from cloudless.batch.outputs.merge import Merger
 from cloudless.batch.outputs.printing import Printer
-from cloudless.batch.outputs.received import Received, parts_of, receive
+from cloudless.batch.outputs.received import Received, Written, parts_of, receive
 from cloudless.batch.outputs.results import Results, Staged, lay_out
 from cloudless.batch.pages import Planned
 from cloudless.batch.remote import Remote
 from cloudless.batch.runs import Outcome
-from cloudless.batch.software import missing
 from cloudless.batch.state import STATE
 from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.wording import listed
@@ -33,15 +34,17 @@ from cloudless.wording import listed
 LAST_LINES: Final = 10
 HELD_BYTES_MAX: Final = 64 * 2**20  # of an output in memory, for an observer that does not print it
 NOT_COLLECTED: Final = "NotCollected"
+CHANGED: Final = "FileChanged"
 _LINE_CHARS_MAX: Final = 500
 _COMMIT_S: Final = 0.25  # results that arrive together share a sync of the journal
-_SEARCHED_BYTES: Final = 2**20
 _WARNINGS_MAX: Final = 20
 _NOT_ABOUT_A_NODE: Final = (
     merge.EXISTS,
     merge.UNSEEN,
     merge.CONFLICT,
     merge.OUTSIDE,
+    merge.SAME,
+    CHANGED,
     batch_files.FILE_NOT_SENT,
     NOT_COLLECTED,
 )
@@ -49,8 +52,8 @@ _NOT_ABOUT_A_NODE: Final = (
 
 class Collector:
     """Stores, merges or prints the results of items, and counts them. Without `results`, an item's output goes to the
-    observer. Its files go to `merger`, or else to a directory that is named after the batch. `absolute_path` is as in
-    `Payload`."""
+    observer. Its files go to `merger`, or else to a directory that is named after the batch.
+    `own_nodes` are the user's own machines."""
 
     def __init__(
         self,
@@ -60,13 +63,14 @@ class Collector:
         summary: MapSummary,
         observer: Observer,
         *,
-        has_image: bool,
-        absolute_path: str,
+        project: Project,
+        own_nodes: Collection[str],
     ) -> None:
-        self._remote, self._results, self._merger, self._has_image = remote, results, merger, has_image
+        self._remote, self._results, self._merger = remote, results, merger
         self._summary, self._observer, self._prints = summary, observer, results is None
         self._failed = (results.root / STATE if results else state.directory_of(summary.batch)) / state.FAILED
-        self._absolute_path = absolute_path
+        self._project, self._own_nodes = project, own_nodes
+        self.without_stderr: set[int] = set()  # the numbers of failed items
         self._resources = contextlib.ExitStack()
         self._scratch = Path(self._resources.enter_context(tempfile.TemporaryDirectory(prefix="cloudless-map-")))
         self._unpacked = (
@@ -83,7 +87,7 @@ class Collector:
         return self._merger is not None or not self._prints
 
     def succeeded(self, found: Sequence[tuple[Planned, Outcome]]) -> list[tuple[Planned, Outcome]]:
-        """Collects the results of successful items, and returns the items whose result is lost."""
+        """Collects the results of successful items, and returns the items that have to run again."""
         lost: list[tuple[Planned, Outcome]] = []
         staged: list[tuple[Planned, Outcome, Staged]] = []
         since_s = time.monotonic()
@@ -93,6 +97,10 @@ class Collector:
                     staged += self._take(planned, outcome, received)
             except NotFound:
                 lost.append((planned, outcome._replace(code=artifacts.MISSING, message="its result was lost")))
+            except FailedPrecondition as error:
+                if error.reason not in (merge.SAME, CHANGED):
+                    raise
+                lost.append((planned, outcome._replace(code=error.reason, message=error.message)))
             except (BadArchive, FileExistsError, IsADirectoryError, NotADirectoryError) as error:
                 self.failed(planned, outcome._replace(code="InvalidFiles", message=f"cannot store its files: {error}"))
             if time.monotonic() - since_s > _COMMIT_S:
@@ -123,46 +131,62 @@ class Collector:
     def _take(self, planned: Planned, outcome: Outcome, received: Received) -> list[tuple[Planned, Outcome, Staged]]:
         """Checks a result, and merges, prints or stages it. Returns it if it is staged and must still be committed."""
         try:
-            self._check_errors(received)
+            self._check_seen(planned, received)
             self._check_notes(planned, received)
             if self._merger is not None:
-                self._warn(planned, self._merger.merge(planned, received, prints=self._prints))
+                is_own = outcome.output.node in self._own_nodes
+                self._warn(planned, self._merger.merge(planned, received, is_own=is_own, prints=self._prints))
                 received.written = []
         except FailedPrecondition as error:
-            self._once(error.reason, f"warning: {planned.shown}: {error.message}; it does not count as done")
+            if error.reason in (merge.SAME, CHANGED):
+                raise
             self._fail(planned, outcome._replace(code=error.reason, message=error.message), received)
             return []
         if self._has_failed_files:
             shutil.rmtree(self._failed / planned.item.name, ignore_errors=True)
         if self._results is not None and not self._prints:
-            return [(planned, outcome, self._results.stage(received)._replace(source=planned.source))]
+            saw = self._results.journal.note_seen(received.read)
+            return [(planned, outcome, self._results.stage(received)._replace(source=planned.source, saw=saw))]
         self._print(planned, outcome, received)
         return []
 
-    def _check_errors(self, received: Received) -> None:
-        """Raises FailedPrecondition if a script went on without a program or a path that it would have had here."""
-        if not self._has_image and (stderr := received.streams.get(batches.STDERR)) is not None:
-            with stderr.open("rb") as file:
-                text = file.read(_SEARCHED_BYTES).decode(errors="replace")
-            if program := next(filter(shutil.which, missing.programs_in(text) if "not found" in text else ()), ""):
-                what = f"its script went on after sh: {program}: not found"
-                raise FailedPrecondition(what, reason=batches.COMMAND_NOT_FOUND)
-            if self._absolute_path and re.search("Permission denied|Read-only file|No such file", text):
-                what = f"its script names {self._absolute_path}, which nodes lack, and went on after an error"
-                raise FailedPrecondition(what, reason=NOT_COLLECTED)
+    def renew(self) -> None:
+        """Shows the next items the files as they are now."""
+        (self._merger or self._project).renew()
+
+    def _check_seen(self, planned: Planned, received: Received) -> None:
+        """Reduces a result to what the item has changed and read. Raises FailedPrecondition if it has read another
+        content than the project has, as before this call."""
+        project, replaced = self._project, set(map(parts_of, received.notes.deleted))
+
+        def is_change(written: Written) -> bool:
+            if written.entry.kind is not Kind.DIRECTORY or written.parts in replaced:
+                return True
+            before = project.entry(paths.in_view(os.path.join(*written.parts)))
+            return not (before and stat.S_ISDIR(before.mode) and not (before.mode ^ written.entry.mode) & 0o77)
+
+        received.written = list(filter(is_change, received.written))
+        written = {paths.in_view(os.path.join(*file.parts)) for file in received.written}
+        for path, seen in received.notes.seen.items():
+            if not project.is_users(path) or facts.is_below(path, facts.ADDED) or path in project.added:
+                continue
+            if artifacts.DIGEST.fullmatch(seen) and not project.had(path, seen):
+                raise FailedPrecondition(
+                    f"{paths.shown(paths.local(path))} has changed since it read that", reason=CHANGED
+                )
+            is_probe = seen == facts.ABSENT and (path in written or not facts.is_below(path, project.layout.directory))
+            if not (is_probe or paths.local(path) in planned.given):
+                received.read[paths.local(path)] = seen
 
     def _check_notes(self, planned: Planned, received: Received) -> None:
         """Warns about what the node noted of an item's files. Raises FailedPrecondition if the item seems to have left
-        its result on its node. Items share such places, so for one that has another result, this is only a warning."""
+        its only result on its node."""
         notes, text = received.notes, planned.shown
         if notes.strays:
             what = f"{listed(notes.strays)} changed on its node, where nothing collects files"
             if not received.written and (self._merger or batches.STDOUT not in received.streams):
                 raise FailedPrecondition(what, reason=NOT_COLLECTED)
             self._warn(planned, [what])
-        if notes.with_view_paths:
-            name = "/".join(parts_of(notes.with_view_paths[0]))
-            self._once("paths", f"warning: {text}: {name} contains an absolute path of the node, not of this machine")
         if notes.incomplete:
             name = "/".join(parts_of(notes.incomplete[0]))
             self._warn(planned, [f"the extended attributes and hard links of {name} do not come back"])
@@ -249,6 +273,8 @@ class Collector:
         """Records a failure with its last output lines, keeps its files, and tells the observer."""
         item, streams, directory = planned.item, received.streams, None
         lines = _last_lines(streams.get(batches.STDERR)) or _last_lines(streams.get(batches.STDOUT))
+        if batches.STDERR not in streams:
+            self.without_stderr.add(item.number)
         output = b""
         # GNU parallel prints it, as `diff` needs. A node sends only the end of a long one.
         if self._prints and (item.rows or item.block) and outcome.code == "ExitStatus" and batches.STDOUT in streams:

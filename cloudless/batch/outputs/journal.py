@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import os
 import shutil
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import BinaryIO, Final, Generic, TypeVar
 
 import msgspec
 
 from cloudless.batch.files.trees import digest_of
+from cloudless.batch.outputs.path_states import decoded, encoded, has_state
 from cloudless.errors import FailedPrecondition
 from cloudless.host.file_errors import writing
 from cloudless.host.files import write_atomic
@@ -25,7 +27,9 @@ class Line(msgspec.Struct, omit_defaults=True):
 
     format: int = 0
     batch: str = ""
-    views: bool = False  # with `batch`: its keys cover all that items see, which those of release 0.3 do not
+    reads: bool = False  # later lines are from a release that records what items read
+    saw: str = ""  # names the line with the `seen` of an item
+    seen: dict[str, str] = {}  # the states of the files that it has read or tested for, besides those in its key
     file: str = ""  # with its `stamp`, so that an unchanged file is not read again
     stamp: str = ""
     digest: str = ""
@@ -41,7 +45,11 @@ class Journal(Generic[L]):
     def __init__(self, directory: Path, kind: type[L], *, about: Path) -> None:
         """Opens or creates the journal, locks and loads it, and empties the staging directory."""
         self.directory, self.batch, self._kind, self._about = directory, "", kind, about
-        self.is_of_0_3 = False
+        self.is_of_0_4 = False  # it has a batch of that release
+        self.earlier_files: list[str] = []  # that release 0.4 has hashed, which are in the keys of its results
+        self._has_reads = False
+        self._seen: dict[str, dict[str, str]] = {}
+        self._is_current: dict[str, bool] = {}
         self.lines: list[L] = []  # those that it had when it was opened, other than digests
         self._digests: dict[str, tuple[str, str]] = {}
         self._staging, self._count = directory / "partial", 0
@@ -66,16 +74,21 @@ class Journal(Generic[L]):
                 if line.format > FORMAT:
                     what = f"a newer version wrote the results in {self._about}"
                     raise FailedPrecondition(what, reason="FormatTooNew", remedy="upgrade cloudlessctl")
-                if line.batch:
-                    self.batch, self.is_of_0_3 = line.batch, not line.views
+                self.batch, self._has_reads = line.batch or self.batch, self._has_reads or line.reads
+                self.is_of_0_4 |= bool(line.batch) and not self._has_reads
                 if line.file:
                     self._digests[line.file] = line.stamp, line.digest
+                    self.earlier_files += [] if self._has_reads else [line.file]
+                elif line.seen:
+                    self._seen[line.saw] = line.seen
                 else:
                     self.lines.append(line)
         if not text:
             self._append(Line(format=FORMAT))
         elif not text.endswith(b"\n"):
             self._file.write(b"\n")
+        if not self._has_reads:
+            self._append(Line(reads=True))
 
     def close(self) -> None:
         """Deletes the staging directory, and closes the journal file."""
@@ -99,8 +112,24 @@ class Journal(Generic[L]):
     def note_batch(self, name: str) -> None:
         """Appends the batch's name to the journal, unless the journal was loaded with that name."""
         if name != self.batch:
-            self._append(Line(batch=name, views=True))
+            self._append(Line(batch=name))
             self.record([], syncs=False)
+
+    def note_seen(self, seen: Mapping[str, str]) -> str:
+        """Records the states of paths, and returns their name. Most items of a batch have seen the same."""
+        states = {encoded(path): state for path, state in seen.items()}
+        name = hashlib.sha256(msgspec.json.encode(states, order="sorted")).hexdigest()[:16] if seen else ""
+        if seen and name not in self._seen:
+            self._seen[name] = states
+            self._append(Line(saw=name, seen=states))
+        return name
+
+    def is_as_seen(self, name: str, counts: Callable[[str], bool]) -> bool:
+        """Returns whether the paths of `note_seen` still have their states, as far as each `counts`."""
+        if name not in self._is_current:
+            seen = ((decoded(path), state) for path, state in self._seen.get(name, {}).items())
+            self._is_current[name] = all(has_state(path, state, self.digest) for path, state in seen if counts(path))
+        return self._is_current[name]
 
     def new_path(self) -> Path:
         """Returns an unused path in the staging area."""

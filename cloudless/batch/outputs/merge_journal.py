@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import Literal, NamedTuple
 
@@ -30,6 +30,7 @@ class _Line(Line, omit_defaults=True):
     key: str = ""
     work: str = ""
     source: str = ""
+    world: str = ""  # stands for the secrets, the image, the time zone and the variables; release 0.4 has none
     printed: bool = False  # it had output, which no directory of results has kept
     given: dict[str, str] = {}
     wrote: dict[str, tuple[str, str]] = {}
@@ -86,20 +87,27 @@ class MergeJournal:
                 line.item, after, earlier.original if earlier and earlier.state == before else before
             )
 
-    def begin(self, work: str, shared: Mapping[str, str], packages: str) -> None:
+    def begin(self, work: str, shared: Mapping[str, str], packages: str, world: str = "") -> None:
         """Records the current work, and finds which earlier works still match it. `shared` has the digests of the files
         that all items get, and `packages` stands for their environment."""
         self._work, self.shared = work, shared
         if work not in self._works:
             given = {encoded(path): digest for path, digest in shared.items()}
-            self.journal.record([line := _Line(work=work, source=packages, given=given)])
+            self.journal.record([line := _Line(work=work, source=packages, world=world, given=given)])
             self._learn(line)
         self._is_current = {
-            name: line.source == packages and self._has_same_files(line, shared) for name, line in self._works.items()
+            name: line.source == packages and line.world in ("", world) and self._has_same_files(line, shared)
+            for name, line in self._works.items()
         }
 
     def apply(
-        self, planned: Planned, changes: Changes, *, printed: bool, preserving: merge_log.Preserving | None
+        self,
+        planned: Planned,
+        changes: Changes,
+        *,
+        printed: bool,
+        saw: str = "",
+        preserving: merge_log.Preserving | None,
     ) -> list[str]:
         """Applies an item's changes as a transaction, records the item, and returns warnings."""
         line = _Line(
@@ -108,6 +116,7 @@ class MergeJournal:
             work=self._work,
             source=planned.source,
             printed=printed,
+            saw=saw,
             given={encoded(path): digest for path, digest in planned.given.items()},
             wrote={encoded(path): states for path, states in changes.states.items()},
             time_ns=time.time_ns(),
@@ -133,17 +142,24 @@ class MergeJournal:
         path = resolved(path) if self.writes else path
         return path in self.writes and self.writes[path].original == ABSENT and self.is_as_written(path)
 
+    def made_by(self, items: Collection[str]) -> set[str]:
+        """Returns the files that these items have created, which they must not find when they run again."""
+        made = (path for path, write in self.writes.items() if write.item in items and write.state != DIRECTORY)
+        return set(filter(self.is_made, made))
+
     def _has_same_files(self, line: _Line, now: Mapping[str, str]) -> bool:
         """Returns whether the files given then have the digests in `now`. The command's own changes do not count, and
         neither does what the user has since done to its outputs."""
         before = {decoded(path): digest for path, digest in line.given.items()}
-        differing = (path for path in {*before, *now} if before.get(path) != now.get(path))
+        differing = (path for path in {*before, *now} if before.get(path) != (now.get(path) or self.state_of(path)))
         return all(self.is_as_written(path) or (path not in before and path in self.writes) for path in differing)
 
     def source_of(self, name: str) -> str:
         return self._items[name].source if name in self._items else ""
 
-    def state(self, planned: Planned) -> Literal["missing", "done", "incomplete", "outdated"]:
+    def state(
+        self, planned: Planned, is_visible: Callable[[str], bool] = bool
+    ) -> Literal["missing", "done", "incomplete", "outdated"]:
         """Returns the state of an item's merged result. `incomplete`: a part of its result was undone. `outdated`: its
         result is of another script or input, or a second run would not start from the same input."""
         if (line := self._items.get(planned.item.name)) is None:
@@ -156,6 +172,9 @@ class MergeJournal:
         undone = {path for path, old in changed.items() if self.state_of(path) == old and not self.is_as_written(path)}
         is_current = self._is_current.get(line.work) and line.source == planned.source
         is_current = is_current and self._has_same_files(line, planned.given)
+        is_current = is_current and self.journal.is_as_seen(
+            line.saw, lambda path: path not in self.writes and is_visible(path)
+        )
         if undone == changed.keys() and (undone or not is_current):
             return "missing"
         has_lost_input = any(decoded(path) in changed.keys() - undone for path in line.given)

@@ -32,3 +32,10 @@ def state_of(path: str, digest_of: Callable[[str], str] = trees.digest_of) -> st
     if stat.S_ISLNK(mode):
         return LINK + encoded(os.readlink(path))
     return DIRECTORY if stat.S_ISDIR(mode) else digest_of(path) if stat.S_ISREG(mode) else "special"
+
+
+def has_state(path: str, seen: str, digest: Callable[[str], str]) -> bool:
+    """Returns whether a path is as an item has seen it. The state of a file that it has not read is its stamp."""
+    if ":" not in seen:
+        return state_of(path, digest) == seen
+    return os.path.lexists(path) and f"{(status := os.lstat(path)).st_size}:{status.st_mtime_ns}" == seen

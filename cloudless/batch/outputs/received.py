@@ -35,6 +35,7 @@ class Received:
     directory: Path
     streams: dict[str, Path] = field(default_factory=dict)  # stdout and stderr, unless they are empty
     written: list[Written] = field(default_factory=list)
+    read: dict[str, str] = field(default_factory=dict)  # the part of `notes.seen` that a repeat has to check
     notes: batch_files.Notes = field(default_factory=batch_files.Notes)
 
 

@@ -11,7 +11,7 @@ import contextlib
 import os
 import re
 import shutil
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Literal, NamedTuple
 from urllib.parse import quote, unquote_to_bytes
@@ -40,6 +40,7 @@ class Staged(NamedTuple):
     files: tuple[str, ...]  # by their paths in it
     warnings: tuple[str, ...]
     source: str = ""
+    saw: str = ""
 
 
 class Results:
@@ -53,7 +54,9 @@ class Results:
     def close(self) -> None:
         self.journal.close()
 
-    def state(self, name: str, key: str) -> Literal["missing", "done", "incomplete", "outdated", "foreign"]:
+    def state(
+        self, name: str, key: str, is_visible: Callable[[str], bool] = bool
+    ) -> Literal["missing", "done", "incomplete", "outdated", "foreign"]:
         """Returns the state of an item's result. `incomplete`: one of its files is gone. `outdated`: of another command
         or input. `foreign`: no batch has made what is at its path."""
         if not os.path.lexists(path := self.root / name):
@@ -62,6 +65,8 @@ class Results:
             return "foreign"
         if known.key != key:
             return "outdated" if known.key else "missing"  # without a key, its replacement was interrupted
+        if not self.journal.is_as_seen(known.saw, is_visible):
+            return "outdated"
         return "done" if all(os.path.lexists(path / _decoded(file)) for file in known.files) else "incomplete"
 
     def source_of(self, name: str) -> str:
@@ -95,7 +100,7 @@ class Results:
             host_files.sync_all(filter(os.path.getsize, paths))
         for name, key, staged in results:
             files = tuple(quote(os.fsencode(file)) for file in staged.files)
-            line = _Line(result=name, key=key, files=files, source=staged.source)
+            line = _Line(result=name, key=key, files=files, source=staged.source, saw=staged.saw)
             if name in self._results and (self.root / name).is_dir():
                 self._update(line, staged)
             else:
@@ -114,7 +119,7 @@ class Results:
         """Replaces an existing result file by file, because the user may have put files of their own there. A result
         with the same key is only completed."""
         directory, old = self.root / line.result, self._results[line.result]
-        if old.key != line.key:
+        if (old.key, old.saw) != (line.key, line.saw):
             for file in set(line.files).difference(old.files):
                 _set_aside(directory / _decoded(file))
             self._record([_Line(result=line.result, files=tuple({*old.files, *line.files}))])

@@ -97,6 +97,7 @@ def _in_script(text: str, *, is_typed: bool, depth: int) -> Iterator[Call]:
     """Yields the calls in a shell script, as far as its quotes can be read."""
     functions = re.findall(r"\b(\w+) ?\(\)", text)
     text = re.sub(r"(?m)^[ \t]*#.*|[ \t]#\s.*|\\\n|\b\w+ ?\(\)", " ", text)  # comments, continued lines, those heads
+    text = re.sub(r"\$?\(\(.*?\)\)", "0", text)  # arithmetic
     lexer = shlex.shlex(re.sub(r"[<>]&", ">", text) + "\n", posix=True, punctuation_chars=_SEPARATORS)
     lexer.whitespace, lexer.whitespace_split, lexer.commenters = " \t\r", True, ""
     words: list[str] = []

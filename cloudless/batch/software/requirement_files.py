@@ -65,5 +65,10 @@ def _files_of(package: Path) -> Iterator[str]:
     if package.is_file():
         yield str(package)
     elif any((package / name).is_file() for name in ("pyproject.toml", "setup.py")):
-        entries = itertools.islice(trees.walk([str(package)]), _ENTRIES_MAX)
-        yield from (entry.path for entry in entries if entry.name.endswith(_SOURCES) and entry.is_file())
+        files = itertools.islice(trees.files_below(str(package), _is_own), _ENTRIES_MAX)
+        yield from (path for path in files if path.endswith(_SOURCES))
+
+
+def _is_own(path: str) -> bool:
+    is_environment = any(Path(path, name).exists() for name in ("pyvenv.cfg", "conda-meta"))
+    return not is_environment and Path(path).name != "node_modules"

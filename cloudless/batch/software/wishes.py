@@ -17,7 +17,7 @@ from typing import Final
 from cloudless.batch.software import calls
 from cloudless.core.batch_tools import TOOLS
 
-_NAME: Final = re.compile(r"[A-Za-z0-9][\w.+-]{0,60}")
+_NAME: Final = re.compile(r"[A-Za-z0-9][\w.-]{0,60}")
 _OF_SHELL: Final = """
     alias break case cd command continue declare done esac eval exec exit export fi for function getopts hash kill let
     local mapfile popd pushd read readonly return select set shift shopt source time times trap type ulimit umask unset

@@ -29,7 +29,7 @@ SILENCE_S: Final = 10.0
 TOKEN_S: Final = 30.0  # so that a node which has left the batch soon has no valid one
 _TOKENS_KEPT: Final = 3
 _IDLE_S: Final = 120.0
-_REQUEST_BYTES_MAX: Final = 1024
+_REQUEST_BYTES_MAX: Final = 16 * 2**10
 _SENT_BYTES: Final = 128 * 2**10  # at a time, so that a slow link does not count as silent
 _LENGTH: Final = struct.Struct("!I")
 _ANSWER: Final = struct.Struct("!BI")
@@ -49,6 +49,8 @@ class Request(msgspec.Struct, frozen=True):
     size: int = 0
     node: str = ""
     token: str = ""
+    question: str = ""  # about the user's files
+    is_own: bool = False  # the token is that of the user's own machines; the listener sets it
 
 
 Handler: TypeAlias = Callable[[Request, bytes], tuple[Answer, bytes]]
@@ -73,6 +75,11 @@ def open_listener() -> socket.socket:
     return socket.create_server(("", 0))
 
 
+def _new_tokens() -> tuple[str, str]:
+    """Returns a token for all nodes, and one for the user's own machines."""
+    return secrets.token_hex(16), secrets.token_hex(16)
+
+
 class Server:
     """Answers requests in threads of its own, until it is closed. It takes ownership of the listening socket."""
 
@@ -80,20 +87,23 @@ class Server:
         """Creates a TLS identity and a token, and starts a thread that accepts connections."""
         self._listener, self._handle, self._port = listener, handle, listener.getsockname()[1]
         self._context, self._certificate = pinned.identity()
-        self._tokens, self._renewed_s = [secrets.token_hex(16)], time.monotonic()
+        self._tokens, self._renewed_s = [_new_tokens()], time.monotonic()
         self._open: set[socket.socket] = set()
         self._is_closed = False
         threading.Thread(target=self._accept, name="direct-listener", daemon=True).start()
 
     def offer(self, hosts: Iterable[str]) -> DirectOffer:
         """Returns what a peer needs to connect: the usable hosts, the port, the certificate and the newest token."""
-        return DirectOffer(hosts=usable(hosts), port=self._port, certificate=self._certificate, token=self._tokens[-1])
+        token, own_token = self._tokens[-1]
+        return DirectOffer(
+            hosts=usable(hosts), port=self._port, certificate=self._certificate, token=token, own_token=own_token
+        )
 
     def offered(self) -> None:
         """Rotates the token if it is due. Call it when a coordinator has the offer, so that transfers outlast an
         outage."""
         if time.monotonic() - self._renewed_s > TOKEN_S:
-            self._tokens, self._renewed_s = [*self._tokens, secrets.token_hex(16)][-_TOKENS_KEPT:], time.monotonic()
+            self._tokens, self._renewed_s = [*self._tokens, _new_tokens()][-_TOKENS_KEPT:], time.monotonic()
 
     def close(self) -> None:
         """Closes the listener and interrupts all open connections."""
@@ -134,9 +144,13 @@ class Server:
         if (length := _LENGTH.unpack(pinned.read(connection, _LENGTH.size))[0]) > _REQUEST_BYTES_MAX:
             return None
         request = msgspec.json.decode(pinned.read(connection, length), type=Request)
-        is_known = any(hmac.compare_digest(request.token.encode(), token.encode()) for token in self._tokens)
+        is_lent, is_own = (
+            any(hmac.compare_digest(request.token.encode(), token.encode()) for token in tokens)
+            for tokens in zip(*self._tokens, strict=True)
+        )
         is_valid = artifacts.NAME.fullmatch(request.name) and 0 <= request.size <= artifacts.PART_BYTES
-        return request if is_known and is_valid and 0 <= request.part < artifacts.PARTS_MAX else None
+        is_valid = is_valid and (is_lent or is_own) and 0 <= request.part < artifacts.PARTS_MAX
+        return msgspec.structs.replace(request, is_own=is_own) if is_valid else None
 
 
 class Client:

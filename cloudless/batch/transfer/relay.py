@@ -33,6 +33,7 @@ class Relay:
         self._remote, self._catalogue = remote, catalogue
         self._pool, self._lock = ThreadPoolExecutor(_PARTS_AT_ONCE, "relay"), threading.Lock()
         self._sent_s: dict[tuple[str, int], float] = {}  # infinite while it is being sent
+        self._answered: set[str] = set()
         self.failure: CloudlessError | None = None
 
     def close(self) -> None:
@@ -46,6 +47,23 @@ class Relay:
                 if sent_s is None or (part == first and time.monotonic() > sent_s + _RESEND_S):
                     self._sent_s[span.name, part] = float("inf")
                     self._pool.submit(self._send_wanted, span, part)
+
+    def answer(self, name: str, answer: Callable[[], bytes | None]) -> None:
+        """Stores the answer to a node's question in the background, if there is one yet."""
+
+        def send() -> None:
+            data = None
+            try:
+                if (data := answer()) is not None:
+                    self._remote.put(name, 0, data)
+            except CloudlessError as error:
+                self.failure, data = None if isinstance(error, NotFound) else error, None
+            if data is None:
+                self._answered.discard(name)
+
+        if name not in self._answered:
+            self._answered.add(name)
+            self._pool.submit(send)
 
     def store(self, spans: Iterable[Span], *, told: Callable[[int], None], may_exist: bool = False) -> None:
         """Uploads the spans, and waits until the coordinators have them. `told` gets the bytes so far. Raises

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import secrets
 import threading
 import time
@@ -15,6 +16,7 @@ from cloudless.api import rpc
 from cloudless.api.v1 import artifact_pb2
 from cloudless.batch.core import artifacts
 from cloudless.batch.core.artifacts import Span
+from cloudless.batch.files.answers import Answers
 from cloudless.batch.remote import Remote
 from cloudless.batch.transfer import direct
 from cloudless.batch.transfer.contents import Catalogue, Content
@@ -44,8 +46,8 @@ def own_hosts() -> list[str]:
 
 class Supply:
     """Offers a batch's files to its nodes. Unless it works `on_demand`, the caller stores every file on the
-    coordinators. `listens`: nodes may connect. `shared` has the spans of the files that all items get. Call `close`
-    when done."""
+    coordinators. `listens`: nodes may connect. `shared` has the spans of the files that any item may read. Set
+    `answers` before `announce`, and call `close` when done."""
 
     def __init__(self, remote: Remote, catalogue: Catalogue, *, on_demand: bool, listens: bool) -> None:
         self._remote, self.catalogue, self.on_demand, self._listens = remote, catalogue, on_demand, listens
@@ -56,6 +58,7 @@ class Supply:
         self._is_closed, self._counting = threading.Event(), threading.Lock()
         self._offered_s = 0.0  # by the wall clock, which also counts sleep
         self.shared: dict[Span, None] = {}
+        self.answers: Answers
         self._lacks_shared = ""  # the digest of a file for all items that a node waits for in vain
 
     def add(self, group: str, content: Content) -> Span:
@@ -70,9 +73,18 @@ class Supply:
         """Uploads the spans to the coordinators, as `Relay.store` does."""
         self._relay.store(spans, told=told, may_exist=may_exist)
 
+    def hand_over(self, spans: Iterable[Span], *, told: Callable[[int], None]) -> None:
+        """Stores the spans, and what nodes have asked for so far, so that items go on without this machine."""
+        left = self.answers.left_behind()
+        try:
+            self.store({**self.shared, **dict.fromkeys(spans)}, told=told, may_exist=True)
+        finally:  # a file that has changed keeps no other item from its answers
+            for name, data in left.items():
+                self._remote.put(name, 0, data)
+
     def announce(self) -> None:
         """Offers this machine's files, so that nodes can find it, also after it has slept. The workflow must exist."""
-        if not self.on_demand or time.time() < self._offered_s + _OFFER_S:
+        if time.time() < self._offered_s + _OFFER_S:
             return
         is_first = not self._offered_s
         if is_first and self._listens and not self._is_closed.is_set():
@@ -121,21 +133,30 @@ class Supply:
             namespace=remote.namespace, workflow=remote.workflow, offer=offer, wait_ms=wait_ms
         )
         began_s = time.time()
-        wanted = remote.call(rpc.OfferArtifacts, request).wanted
+        response = remote.call(rpc.OfferArtifacts, request)
+        if not response.has_questions:
+            what = "the fabric's release is too old for the batches of this client"
+            raise FailedPrecondition(what, reason="UpgradeRequired", remedy="run `cloudlessctl upgrade`")
         self._offered_s = began_s
         if server is not None:
             server.offered()
-        for wish in wanted:
+        for wish in response.wanted:
             group, _, digest = wish.name.partition("/")
-            if (content := self.catalogue.find(digest)) is not None:
+            if wish.question and group == artifacts.ANSWER_GROUP:
+                self._relay.answer(wish.name, functools.partial(self.answers.answer, wish.question, is_own=wish.is_own))
+            elif (content := self.catalogue.find(digest)) is not None:
                 self._relay.want(Span.supplied(group, content.size, digest), wish.part)
             elif digest not in self._lacking:
                 self._lacking.append(digest)
                 self._lacks_shared = digest if group == artifacts.SHARED_GROUP else self._lacks_shared
 
     def _answer(self, request: Request, data: bytes) -> tuple[Answer, bytes]:
-        """Serves a node's direct request: stores a part of a result, or returns a part of a file. Runs in a thread."""
+        """Serves a node's direct request: answers a question, stores a part of a result, or returns a part of a file.
+        Runs in a thread."""
         inbox, traffic = self._remote.inbox, self._remote.traffic
+        if request.question:
+            told = self.answers.answer(request.question, is_own=request.is_own)
+            return (Answer.SOON, b"") if told is None else (Answer.OK, told)
         if data:
             if inbox is None or not inbox.put(request.name, request.part, data):
                 return Answer.NO, b""

@@ -5,7 +5,8 @@ import contextlib
 from typing import Any, Final
 
 from cloudless.api.v1 import artifact_pb2 as pb
-from cloudless.batch.core.artifacts import NODE_GROUP_PREFIX, STEP_GROUP, Span
+from cloudless.batch.core import facts
+from cloudless.batch.core.artifacts import MISSING, NODE_GROUP_PREFIX, STEP_GROUP, Span
 from cloudless.coordinator.cluster import move
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import AGENT, MEMBER, in_namespace, namespace_or_default, operate
@@ -17,6 +18,7 @@ from cloudless.coordinator.workflows.artifacts.copies import Copies
 from cloudless.coordinator.workflows.artifacts.files import ArtifactFiles, scope_of
 from cloudless.coordinator.workflows.core.records import current_version
 from cloudless.coordinator.workflows.runs.engine import engine_of
+from cloudless.core.nodes import own_machines
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
 _NAMES_MAX: Final = 100
@@ -80,7 +82,8 @@ class Artifacts:
         """Publishes a client's offer of files, waits for nodes' wishes, and returns the wanted parts."""
         scope, request.offer.node = self._named(request), ""
         await self._copies.offer(scope, request.offer)
-        return pb.OfferArtifactsResponse(wanted=await self._copies.board.take_wanted(scope, wait_ms=request.wait_ms))
+        wanted = await self._copies.board.take_wanted(scope, wait_ms=request.wait_ms)
+        return pb.OfferArtifactsResponse(wanted=wanted, has_questions=True)
 
     async def UseReplicaArtifact(
         self, request: pb.UseReplicaArtifactRequest, context: object
@@ -91,7 +94,8 @@ class Artifacts:
             request.offer.node = current().caller.name
             if request.offer.certificate:
                 await self._copies.offer(scope, request.offer)
-            return pb.UseReplicaArtifactResponse(offers=self._copies.board.offers(scope, node=request.offer.node))
+            offers = self._copies.board.offers(scope, node=request.offer.node, is_own=self._is_own())
+            return pb.UseReplicaArtifactResponse(offers=offers)
         names = [request.put.name] if request.HasField("put") else _few(request.delete).names
         reached = [request.get.name] if request.HasField("get") else names
         if any(name.partition("/")[0] != group if group else STEP_GROUP.match(name) for name in reached):
@@ -99,6 +103,9 @@ class Artifacts:
                 "a node reaches only the checkpoints of steps that it runs", reason="NotOwnCheckpoint"
             )
         if request.HasField("get"):
+            request.get.is_own = self._is_own()
+            if not request.get.is_own and request.get.name.partition("/")[0] == facts.OWN_GROUP:
+                raise NotFound("the artifact is only for the user's own machines", reason=MISSING)
             return pb.UseReplicaArtifactResponse(data=await self._copies.get(scope, request.get))
         if not all(name.startswith(NODE_GROUP_PREFIX) and "/" in name for name in names):
             raise PermissionDenied("a node changes only the artifacts of runs", reason="NotRunArtifact")
@@ -107,6 +114,10 @@ class Artifacts:
         else:
             await self._copies.delete(scope, request.delete)
         return pb.UseReplicaArtifactResponse()
+
+    def _is_own(self) -> bool:
+        node = self._backend.state.nodes.get(current().caller.name)
+        return node is not None and own_machines.is_own(node)
 
     async def _reach(self, replica_id: str) -> tuple[str, str]:
         """Returns the scope of the caller's replica, and for a job step the only group that it may use."""

@@ -5,6 +5,7 @@ It is kept in memory on every coordinator, and its authors repeat it, so a resta
 
 import asyncio
 import contextlib
+import copy
 import itertools
 import re
 from dataclasses import dataclass, field
@@ -12,6 +13,7 @@ from typing import Final
 
 from cloudless.aio.clock import Clock
 from cloudless.api.v1 import artifact_pb2 as pb
+from cloudless.batch.core import facts
 from cloudless.errors import InvalidArgument
 
 CLIENT_MS: Final = 10_000  # for which an offer counts
@@ -31,9 +33,15 @@ class _Batch:
 
     clients: dict[str, tuple[int, pb.DirectOffer]] = field(default_factory=dict)  # by certificate
     nodes: dict[str, tuple[int, pb.DirectOffer]] = field(default_factory=dict)
-    wanted: dict[tuple[str, int], int] = field(default_factory=dict)
+    wanted: dict[tuple[str, int], tuple[int, pb.WantedPart]] = field(default_factory=dict)
     is_wanted: asyncio.Event = field(default_factory=asyncio.Event)
     until_ms: int = 0
+
+
+def _with_token(offer: pb.DirectOffer, *, is_own: bool) -> pb.DirectOffer:
+    shown = copy.copy(offer)
+    shown.token, shown.own_token = (is_own and offer.own_token) or offer.token, ""
+    return shown
 
 
 class Board:
@@ -53,18 +61,20 @@ class Board:
         if key in offers or len(offers) < _OFFERS_MAX:
             offers[key] = now_ms + (NODE_MS if offer.node else CLIENT_MS), offer
 
-    def offers(self, scope: str, *, node: str) -> list[pb.DirectOffer]:
-        """Returns the latest clients, and the other nodes that have been there for longest."""
+    def offers(self, scope: str, *, node: str, is_own: bool = False) -> list[pb.DirectOffer]:
+        """Returns the latest clients, with the token for this node, and the other nodes that have been there for
+        longest."""
         batch = self._batch(scope)
-        clients = [offer for _, offer in batch.clients.values()][-SHOWN_MAX:]
+        clients = [_with_token(offer, is_own=is_own) for _, offer in batch.clients.values()][-SHOWN_MAX:]
         others = (offer for _, offer in batch.nodes.values() if offer.node != node)
         return [*clients, *itertools.islice(others, SHOWN_MAX)]
 
-    def note_wanted(self, scope: str, name: str, part: int) -> None:
+    def note_wanted(self, scope: str, get: pb.GetArtifactRequest) -> None:
         """Records for a limited time that a part is wanted and wakes the clients, if the batch has any."""
         batch = self._batch(scope)
-        if batch.clients and len(batch.wanted) < _WANTED_MAX:
-            batch.wanted[name, part] = self._clock.monotonic_ms() + WANTED_MS
+        if batch.clients and len(batch.wanted) < _WANTED_MAX and len(get.question) <= facts.QUESTION_CHARS_MAX:
+            wish = pb.WantedPart(name=get.name, part=get.part, question=get.question, is_own=get.is_own)
+            batch.wanted[get.name, get.part] = self._clock.monotonic_ms() + WANTED_MS, wish
             batch.is_wanted.set()
 
     async def take_wanted(self, scope: str, *, wait_ms: int) -> list[pb.WantedPart]:
@@ -75,7 +85,7 @@ class Board:
                 await batch.is_wanted.wait()
         wanted, batch.wanted, now_ms = batch.wanted, {}, self._clock.monotonic_ms()
         batch.is_wanted.clear()
-        return [pb.WantedPart(name=name, part=part) for (name, part), until_ms in wanted.items() if until_ms > now_ms]
+        return [wish for until_ms, wish in wanted.values() if until_ms > now_ms]
 
     def _batch(self, scope: str) -> _Batch:
         """Returns a scope's entry without its expired offers, and creates it if needed."""

@@ -58,7 +58,7 @@ class Copies:
                 except NotFound:
                     # A missing part is looked for on every coordinator, so the client's learns of it too.
                     if get.is_wanted:
-                        self.board.note_wanted(scope, get.name, get.part)
+                        self.board.note_wanted(scope, get)
                     raise
             case "offer":
                 self.board.note_offer(scope, request.offer)

@@ -15,7 +15,7 @@ import msgspec
 from msgspec.structs import replace
 
 from cloudless.api.v1 import batch_pb2 as pb
-from cloudless.batch.core import artifacts, batches
+from cloudless.batch.core import artifacts, batch_files, batches
 from cloudless.coordinator.workflows.batches import standing
 from cloudless.coordinator.workflows.batches.pools import Pool
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
@@ -25,6 +25,7 @@ from cloudless.core.model import Replica
 from cloudless.core.spec import BatchCommand
 from cloudless.workflow.engine.model import events
 from cloudless.workflow.engine.model.run import NOTE, Failure, Role, Run, Stage, Status, Token, task_input
+from cloudless.workflow.engine.tokens.suspects import NODES_MAX
 from cloudless.workflow.engine.values import json_values
 
 LEASE_MS: Final = 30_000
@@ -36,6 +37,7 @@ COPIES_MAX: Final = 2
 SLOW_MS_MIN: Final = 500
 SLOW_PERCENT: Final = 120  # of the time that the idle node would take
 _ITEMS_BYTES_MAX: Final = 2**20
+_OF_ITS_NODE: Final = (batch_files.FILE_NOT_SENT, batch_files.NO_TRUE_VIEW, batches.PROGRAM_MISSING)
 _CHECKPOINT: Final = "checkpoint"
 
 type Copied = Mapping[tuple[int, int], Set[str]]
@@ -164,6 +166,10 @@ class _Exchange:
         failure = Failure(result.code or "Failed", result.message)
         # Another attempt would miss the input too, and the node is not at fault. The client sends the item again.
         retries = 0 if result.code == batches.INPUT_MISSING else None
+        if result.code in _OF_ITS_NODE:  # it costs no retry, but each node gets the item only once
+            may_start = not (self._worker.each.at_most_once and result.duration_ms)
+            has_other = not self._candidates.issubset((*token.failed_on, self._node))
+            retries = token.retries + 1 if may_start and has_other and token.failures < NODES_MAX else 0
         failed = events.Fail(token.id, token.attempt, failure, retries=retries, info=output, host=self._node)
         self._events[run.id].append(failed)
 

@@ -6,12 +6,14 @@ from typing import TYPE_CHECKING, Final
 
 from cloudless.api import rpc
 from cloudless.api.v1 import batch_pb2, control_pb2, trigger_pb2, workflow_pb2
+from cloudless.batch.core.batches import CLIENT_AWAY
 from cloudless.batch.nodes import idleness
 from cloudless.core.batch import FROZEN
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.replica.status import away, replica_status
 from cloudless.ctl.resources.run import calls, status
 from cloudless.errors import CloudlessError
+from cloudless.wording import listed
 
 if TYPE_CHECKING:
     from cloudless.api.v1 import run_pb2, types_pb2
@@ -52,12 +54,16 @@ def _called(run: run_pb2.WorkflowRun) -> list[int]:
 
 
 def _of_batch(app: App, run: run_pb2.WorkflowRun) -> list[str]:
-    """Describes why each node takes none of the run's queued batch items; empty if any node does."""
-    if not any(token.executor == "batch" and token.status == "queued" for token in run.tokens):
+    """Describes why each node takes none of the run's queued batch items; empty if any node does. Items that
+    have started may wait for the client."""
+    statuses = {token.status for token in run.tokens if token.executor == "batch"}
+    if not statuses:
         return []
     request = batch_pb2.ListBatchNodesRequest(namespace=run.namespace, workflow=run.workflow)
     nodes = rpc.ListBatchNodes(app.client, request).nodes
-    if any(not entry.reason for entry in nodes):
+    if waiting := [entry.node for entry in nodes if entry.items and entry.message == CLIENT_AWAY]:
+        return [f"items on {listed(waiting)} wait for a file: {CLIENT_AWAY}"]
+    if "queued" not in statuses or any(not entry.reason for entry in nodes):
         return []
     return [idleness(entry.node, status.cut(entry.message or entry.reason, _CAUSE_CHARS)) for entry in nodes]
 

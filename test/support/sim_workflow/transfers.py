@@ -118,7 +118,7 @@ class _Runner(Runner):
         key = (request.put.name, request.put.part) if request.HasField("put") else (request.get.name, request.get.part)
         if request.HasField("get") and key not in batch.stored:
             for each in batch.boards() if request.get.is_wanted else ():
-                each.note_wanted(_SCOPE, *key)
+                each.note_wanted(_SCOPE, pb.GetArtifactRequest(name=key[0], part=key[1]))
             raise NotFound("not stored", reason=artifacts.MISSING)
         await batch.carry("uplink", batch.links.uplink_part_s)
         batch.stored.add(key)

@@ -11,9 +11,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from cloudless.batch.files import paths
-from cloudless.batch.files.payload import payload_of
-from cloudless.batch.model import MapOptions
+from cloudless.batch.files import named, paths
 from cloudless.contexts import Context, Contexts, load
 from cloudless.errors import InvalidArgument
 
@@ -26,28 +24,20 @@ def here(tmp_path, monkeypatch):
 
 
 def test_a_script_in_the_image_is_left_alone(here):
-    sent = payload_of(["python", "/app/x.py"], MapOptions(image="tools:1"))
-    assert (sent.command, sent.tree.files) == (("python", "/app/x.py"), {})
-
-
-@pytest.mark.skipif(os.name != "nt", reason="elsewhere such a path is absolute")
-def test_a_path_without_a_drive_is_the_nodes_also_if_this_drive_has_it(here):
-    (here / "x.py").touch()
-    script = (here / "x.py").as_posix().removeprefix(here.drive)
-    sent = payload_of(["python", script, f"--out={script}"], MapOptions(image="tools:1"))
-    assert (sent.command, sent.tree.files) == (("python", script, f"--out={script}"), {})
+    sent = named.command_of(["python", "/app/x.py"], (), (), bool)
+    assert (sent.words, sent.named.files) == (("python", "/app/x.py"), set())
 
 
 def test_a_script_of_this_computer_goes_along_with_its_module(here):
     (here / "x.py").write_text("import y")
     (here / "y.py").touch()
     for word in ("x.py", str(here / "x.py")):
-        sent = payload_of(["python", word], MapOptions(image="tools:1"))
-        assert sorted(Path(path).name for path in sent.tree.files.values()) == ["x.py", "y.py"]
-        assert "\\" not in sent.command[1]
-        assert Path(paths.unmapped(sent.command[1])).samefile("x.py")
+        sent = named.command_of(["python", word], (), (), bool)
+        assert sorted(Path(path).name for path in sent.named.files) == ["x.py", "y.py"]
+    assert "\\" not in sent.words[1]
+    assert Path(paths.local(sent.words[1])).samefile("x.py")
     with pytest.raises(InvalidArgument, match="does not exist"):
-        payload_of(["python", "z.py"], MapOptions())
+        named.command_of(["python", "z.py"], (), (), bool)
 
 
 @pytest.mark.slow

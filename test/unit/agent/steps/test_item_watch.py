@@ -21,6 +21,8 @@ from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import artifact_pb2
 from cloudless.api.v1 import batch_pb2 as pb
 from cloudless.api.v1.session_pb2 import ItemOutputOpen
+from cloudless.batch.core.artifacts import Packer
+from cloudless.batch.core.facts import TREE, Facts, Layout
 from cloudless.core.model import Assignment, ReplicaStatus
 from cloudless.core.spec import BatchCommand, BatchWorker, Container, EnvVar, ResourceAmounts, WorkloadSpec
 from cloudless.observe.replica_text import ReplicaMask
@@ -29,6 +31,7 @@ from cloudless.testing.waiting import eventually
 MIB = 2**20
 PASSWORD = "plum-orchard-17"
 CONTAINER = Container("main", process=("sh",), env=(EnvVar("DB_PASSWORD", PASSWORD),))
+EMPTY_PROJECT = Facts(listings={TREE: {}}, layout=Layout("/")).encode()
 WAIT = 'until [ -e "$CLOUDLESS_BATCH/../go" ]; do sleep 0.05; done'
 
 
@@ -48,7 +51,7 @@ class Node:
             self._texts.append(script)
             (file := self.path.parent / f"{len(self._texts)}.sh").write_text(script)
             item = pb.ItemId(run=1, token=len(self._texts), attempt=1)
-            self.queue.append(pb.BatchItem(id=item, item_json=json.dumps({"v": str(file)}), group="run-a"))
+            self.queue.append(pb.BatchItem(id=item, item_json=json.dumps({"v": f"../../{file.name}"}), group="run-a"))
 
     def go(self):
         (self.path.parent / "go").touch()
@@ -71,7 +74,7 @@ class Node:
 
     async def call(self, service, method, request):
         if service == "Artifact":
-            return artifact_pb2.UseReplicaArtifactResponse()
+            return artifact_pb2.UseReplicaArtifactResponse(data=EMPTY_PROJECT)
         was_fit = not self.unfit
         await asyncio.sleep(0.01 if request.wait_ms else 0)
         self.results |= {each.id.token: each for each in request.results}
@@ -100,7 +103,8 @@ class Node:
             evict=lambda _, cause: self.evictions.append(cause),
             sharing=Sharing("n", Mock(trim=self.trim), list, bool),
         )
-        each = BatchCommand(("sh", "{}"), slots=2, **fields)
+        (packer := Packer("shared/a")).add(EMPTY_PROJECT)
+        each = BatchCommand(("sh", "{}"), files=str(packer.end_content()), slots=2, **fields)
         self.assignment = Assignment("r", spec=WorkloadSpec(containers=(CONTAINER,), batch=BatchWorker(each=each)))
         task = asyncio.create_task(feeders.feed(self.assignment, ReplicaStatus(runtime="process")))
         try:
@@ -125,9 +129,9 @@ def write(path, mib):
 
 async def test_an_item_over_its_scratch_space_fails_and_links_and_holes_do_not_count(node, tmp_path):
     (tmp_path / "model").write_bytes(os.urandom(3 * MIB))
-    free = f"ln {tmp_path}/model hard; ln -s {tmp_path} soft; truncate -s 9M holes; touch {tmp_path}/made"
+    free = f"ln -s {tmp_path} soft; truncate -s 9M holes; touch {tmp_path}/made"
     node.offer(
-        f"{free}; {WAIT}; rm hard soft holes",
+        f"{free}; {WAIT}; rm soft holes",
         f"until [ -e {tmp_path}/made ]; do sleep 0.05; done; mkdir d; {write('d/big', 3)}; sleep 60",
     )
     async with node.agent(scratch_bytes=2 * MIB):

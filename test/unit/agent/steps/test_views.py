@@ -1,4 +1,4 @@
-"""The private view of an item, from the client's archive to its result, with the real shell loop."""
+"""Both kinds of view, from the client's answers to an item's result, with the real shell loop."""
 
 import json
 import os
@@ -6,170 +6,233 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.steps.batches import directory, project, view
+from cloudless.agent.steps.batches.views import watch
 from cloudless.api.v1 import batch_pb2 as pb
-from cloudless.batch.files import paths, trees
-from cloudless.batch.files.payload import payload_of
-from cloudless.batch.model import MapOptions
+from cloudless.batch.files import access
+from cloudless.testing.missing import missing
 from cloudless.testing.waiting import eventually
 from cloudless.testing.warm_node import Node
 
 DATE_S = 1_500_000_000
+WAIT = 'touch "$CLOUDLESS_BATCH/cache/began"; until [ -e "$CLOUDLESS_BATCH/cache/go" ]; do sleep 0.05; done'
 
 
-@pytest.fixture
-def node(tmp_path, monkeypatch):
+@pytest.fixture(params=["mounted", "stand-ins"])
+def node(request, tmp_path, monkeypatch):
+    if request.param == "mounted" and os.geteuid():
+        missing("root is needed to mount a view", of_containerd=True)
     for name in ("replica", "home/project/out"):
         (tmp_path / name).mkdir(parents=True)
     monkeypatch.chdir(tmp_path / "home/project")
-    for name in ("input", "model", "private", "table"):
-        Path(name).write_text(name)
+    monkeypatch.setenv("HOME", str(tmp_path / "home"))
+    for name in ("input", ".env", "table", "../diary"):
+        Path(name).write_text(Path(name).name)
         os.utime(name, (DATE_S, DATE_S))
     Path("input").chmod(0o640)
-    made = Node(tmp_path / "replica")
+    made = Node(tmp_path / "replica", hidden=tmp_path / "home" if request.param == "mounted" else None)
     made.start_shell()
     yield made
-    made.kill_shell()
+    made.close()
 
 
-def agent(node, script, **fields):
-    sent = payload_of(["true"], MapOptions(include=["model", "table"]), inputs={os.path.abspath("input")})
-    files = node.store(trees.compressed(sent.tree.archive()))
-    return node.agent(f"{script} # {{}}", files=files, directory=os.getcwd(), home=str(Path.cwd().parent), **fields)
-
-
-def offer(node, text="input"):
-    own = trees.Tree()
-    own.add("input")
-    node.offer(text, t=node.store(trees.compressed(own.archive())))
+only_mounted = pytest.mark.parametrize("node", ["mounted"], indirect=True)
+only_stand_ins = pytest.mark.parametrize("node", ["stand-ins"], indirect=True)
 
 
 async def outcome(node):
-    """The result, with the notes that concern the view."""
+    """The result, with its files and the notes on deletions and dates."""
     result, files = await node.result()
     notes = json.loads(files.pop("notes", "{}"))
-    return result, files | {name: notes[name] for name in ("deleted", "dated", "with_view_paths") if notes.get(name)}
+    notes["deleted"] = sorted(set(notes.get("deleted", ())))
+    return result, files | {name: notes[name] for name in ("deleted", "dated") if notes.get(name)}
+
+
+async def run(node, script, **fields):
+    async with node.agent(f"{script} # {{}}", **fields):
+        node.offer_file("input")
+        return await outcome(node)
 
 
 @pytest.mark.parametrize(
     ("script", "expected"),
     [
-        ("stat -c '%a %Y' input; ls", {"stdout": f"640 {DATE_S}\ninput\nmodel\nout\nprivate\ntable\n"}),
+        (
+            "stat -c '%a %s %Y' input .env; ls -A",
+            {"stdout": f"640 5 {DATE_S}\n644 4 {DATE_S}\n.env\ninput\nout\ntable\n"},
+        ),
+        ("cat table .env; grep -rl tab .", {"stdout": "table.env./table\n"}),
         ("cp input out/a; mkdir ../new; cp input ../new", {"files/out/a": "input", "up1/new/input": "input"}),
-        ("cp -p input $TMPDIR/t; printf INPUT >input; touch -r $TMPDIR/t input", {"files/input": "INPUT"}),
         ("cp -p table $TMPDIR/t; printf TABLE >table; touch -r $TMPDIR/t table", {"files/table": "TABLE"}),
         ("cp -p input t; mv t input; chmod 640 input", {}),
-        ("touch -d @7 input", {"dated": {"files/input": 7 * 10**9}}),
-        ("chmod +x table", {"files/table": "table"}),
-        ("mv table out/t; rm input", {"files/out/t": "table", "deleted": ["files/table", "files/input"]}),
+        ("touch -d @7 table", {"dated": {"files/table": 7 * 10**9}}),
+        ("chmod +x table; printf + >>.env", {"files/table": "table", "files/.env": ".env+"}),
+        ("mv table out/t; rm input", {"files/out/t": "table", "deleted": ["files/input", "files/table"]}),
         ("rmdir out; cp input out", {"files/out": "input", "deleted": ["files/out"]}),
-        ("rm table; mkdir table; cp input table", {"files/table/input": "input", "deleted": ["files/table"]}),
-        ("printf new >private", {"files/private": "new"}),
-        ("printf new >t; mv t private", {"files/private": "new"}),
+        ("ln -s table l; cat l", {"files/l": "table", "stdout": "table"}),
         ("cp input ~/seen; cp input ~/.settings; mkdir __pycache__", {"up1/seen": "input"}),
     ],
 )
-async def test_each_item_starts_from_the_project_and_returns_its_changes(node, script, expected):
-    async with agent(node, script):
-        for _ in range(2):  # the second one gets the view of the first
-            offer(node)
+async def test_each_item_starts_from_the_whole_project_and_returns_its_changes(node, script, expected):
+    async with node.agent(f"{script} # {{}}"):
+        for _ in range(2):  # the second one gets the slot of the first
+            node.offer_file("input")
             result, found = await outcome(node)
             assert (result.outcome, found) == (pb.ITEM_OUTCOME_SUCCEEDED, expected)
-            await eventually(lambda: list(node.path.glob("spares/*")))
-    assert len(list(node.path.glob("spares/*"))) == 1
 
 
-async def test_an_absolute_path_leads_into_the_view_and_is_printed_as_it_was_written(node):
-    offer(node)
-    async with agent(node, f"pwd; cat {paths.mapped(os.path.abspath('table'))}; pwd >where"):
-        _, found = await outcome(node)
-    assert (found["stdout"], found["with_view_paths"]) == (f"{os.getcwd()}\ntable", ["files/where"])
+async def test_a_file_that_becomes_a_directory_and_a_moved_directory_come_back_whole(node):
+    Path("out/deep").write_text("deep")
+    _, found = await run(node, "rm table; mkdir table; cp input table; mv out moved")
+    assert {"files/out", "files/table"} <= set(found.pop("deleted"))
+    assert found == {"files/table/input": "input", "files/moved/deep": "deep"}
 
 
-@pytest.mark.parametrize(
-    "script",
-    [
-        "cat private",
-        "echo >>private",
-        "sed -i s/a/b/ private",
-        "gzip -f private",
-        "cp private x",
-        "chmod 600 private",
-        "mv private x",
-    ],
-)
-async def test_an_item_that_needs_a_file_which_did_not_go_along_fails_with_its_name(node, script):
-    offer(node)
-    async with agent(node, f"{script}; true"):
-        result, _ = await node.result()
-    assert (result.code, result.message) == ("FileNotSent", "it needs private, which did not go along")
+async def test_only_what_an_item_opens_travels_and_its_result_says_what_it_saw(node):
+    async with node.agent("ls -l >/dev/null; cat table # {}"):
+        node.offer_file("input")
+        seen = json.loads((await node.result())[1]["notes"])["seen"]
+    assert [path for kind, path in node.questions if kind == "content"] == [os.path.abspath("table")]
+    assert len(seen[os.path.abspath("table")]) == 32
 
 
-async def test_without_access_times_a_stand_in_can_only_be_replaced(node, monkeypatch):
-    monkeypatch.setattr(directory, "host_of", lambda root: view.Host(root, None, shows_reads=False))
-    offer(node)
-    async with agent(node, "stat -c %a private; printf new >private"):
-        assert (await outcome(node))[1] == {"stdout": "200\n", "files/private": "new"}
+async def test_items_that_run_at_once_do_not_see_each_others_files(node):
+    async with node.agent(f"echo {{}} >mine; {WAIT}; cat mine ~/project/mine ../project/mine", slots=2):
+        node.offer("a")
+        node.offer("b")
+        await eventually(lambda: len(list(node.path.glob("i*/pid"))) == 2 and (node.path / "cache/began").exists())
+        (node.path / "cache/go").touch()
+        assert sorted([(await outcome(node))[1]["stdout"] for _ in "ab"]) == ["a\n" * 3, "b\n" * 3]
 
 
-@pytest.mark.parametrize("denies_links", [False, True])
-async def test_a_large_file_is_shared_until_an_item_writes_to_it(node, monkeypatch, tmp_path, denies_links):
-    def deny(*_, **__):
-        raise PermissionError
-
-    monkeypatch.setattr(project, "COPIED_BYTES_MAX", 0)
-    if denies_links:
-        monkeypatch.setattr(os, "link", deny)
-    script = """case {} in
-        write) cp -p model $TMPDIR/t; printf MODEL >model; touch -r $TMPDIR/t model; touch DONE;;
-        wait) until [ -e DONE ]; do sleep 0.05; done;;
-        esac; cat model; stat -L -c ' %i' model""".replace("DONE", f"/{tmp_path}/done")
-    async with agent(node, script, slots=2):
-        offer(node, "read")
-        offer(node, "read")
-        first, second = (await outcome(node))[1], (await outcome(node))[1]
-        assert first == second  # the same inode
-        offer(node, "wait")
-        offer(node, "write")
-        assert [(await node.result())[0].outcome for _ in range(2)] == [pb.ITEM_OUTCOME_INTERRUPTED] * 2
-        offer(node, "write")
-        assert (await outcome(node))[1]["files/model"] == "MODEL"
-        offer(node, "read")
-        assert (await outcome(node))[1]["stdout"].startswith("model ")
+@only_mounted
+async def test_paths_are_the_users_own(node):
+    _, found = await run(node, f"realpath input >where; cat {Path.home()}/diary /tmp/..{Path.cwd()}/table")
+    assert found == {"files/where": f"{Path.cwd()}/input\n", "stdout": "diarytable"}
 
 
-async def test_a_restarted_agent_finds_the_changes_by_content(node, tmp_path):
-    script = f"printf x >>table; rm input; touch {tmp_path}/began; until [ -e {tmp_path}/go ]; do sleep 0.05; done"
-    offer(node)
-    async with agent(node, script):
-        await eventually((tmp_path / "began").exists)
-    (tmp_path / "go").touch()
-    async with agent(node, script):
-        assert (await outcome(node))[1] == {"files/table": "tablex", "deleted": ["files/input"]}
+@only_stand_ins
+@pytest.mark.parametrize("script", ["realpath input >where", "test -e HOME/diary", "sh job.sh"])
+async def test_an_item_that_may_notice_the_copy_is_left_to_other_nodes(node, script):
+    Path("job.sh").write_text("test -e ../diary || rm input")
+    assert (await run(node, script.replace("HOME", str(Path.home()))))[0].code == "NoTrueView"
+
+
+@only_mounted
+async def test_a_model_goes_along_without_the_token_and_a_download_stays_in_its_slot(node):
+    (cache := Path.home() / ".cache/huggingface/hub").mkdir(parents=True)
+    (cache / "weights").write_text("1")
+    (cache.parent / "token").write_text("secret")
+    script = "cd $HF_HUB_CACHE; cat weights ../token new 2>/dev/null; printf 2 >new # {}"
+    async with node.agent(script):
+        for expected in ("1", "12"):
+            node.offer("a")
+            assert (await outcome(node))[1] == {"stdout": expected}
+
+
+@only_mounted
+async def test_an_item_on_a_lent_node_replaces_a_file_without_reading_it(node):
+    node.is_own = False
+    result, found = await run(node, "printf new >table")
+    assert (result.outcome, found) == (pb.ITEM_OUTCOME_SUCCEEDED, {"files/table": "new"})
+
+
+@pytest.mark.parametrize("script", ["cat .env", "echo >>.env", "sed -i s/a/b/ .env", "mv .env x", "chmod 600 .env"])
+async def test_an_item_on_a_lent_node_fails_for_a_file_that_it_may_not_have(node, script):
+    node.is_own = False
+    result, found = await run(node, f"{script} 2>/dev/null; true")
+    assert (result.code, "--include .env sends it" in result.message) == ("FileNotSent", True)
+    assert ".env" not in found.values()
+
+
+async def test_the_user_is_asked_once_for_a_hidden_file(node):
+    asked = []
+    node.is_own, node.confirm = False, lambda question: not asked.append(question)
+    async with node.agent("cat .env # {}"):
+        for _ in range(2):
+            node.offer("a")
+            assert (await outcome(node))[1] == {"stdout": ".env"}
+    assert asked == ["May items on machines that are not your own read .env?"]
+
+
+async def test_a_lent_node_does_not_run_a_script_that_reads_a_variable_which_it_lacks(node, monkeypatch):
+    monkeypatch.setattr(access, "OWN_READ_S", 0)
+    Path("job.sh").write_text("echo ${RATE:-1}")
+    node.is_own, files = False, node.start_client(withheld=["RATE"])
+    node.answers.access.note_own_read(os.path.abspath("job.sh"))
+    result, _ = await run(node, "sh job.sh; true", files=files)
+    assert (result.code, "reads RATE" in result.message) == ("NoTrueView", True)
+
+
+async def test_an_item_waits_for_its_client_unless_that_has_left_the_answer(node):
+    files = node.start_client()
+    assert (await run(node, "cat table", files=files))[1] == {"stdout": "table"}
+    node.parts |= {(name, 0): data for name, data in node.answers.left_behind().items()}
+    node.is_client_away = True
+    async with node.agent("cat {}", files=files):
+        node.offer("table")
+        assert (await outcome(node))[1] == {"stdout": "table"}
+        node.offer(".env")
+        await eventually(lambda: list(node.path.glob("i*/pid")) and len(node.results) == 2)
+        node.is_client_away = False
+        assert (await outcome(node))[1] == {"stdout": ".env"}
+
+
+@only_mounted
+async def test_an_item_that_waits_for_a_file_can_be_stopped(node):
+    node.is_client_away = True
+    assert (await run(node, "cat table", timeout_ms=300))[0].code == "Timeout"
+
+
+@only_stand_ins
+async def test_an_item_that_may_run_only_once_is_not_started_again(node):
+    Path(".git").mkdir()
+    Path(".git/HEAD").write_text("main")
+    assert (await run(node, "cat table .env", at_most_once=True))[1] == {"stdout": "table.env"}
+    assert (await run(node, "cat .git/HEAD", at_most_once=True))[0].code == "NoTrueView"
+
+
+@only_stand_ins
+async def test_without_inotify_the_times_of_access_show_what_was_read(node, monkeypatch):
+    monkeypatch.setattr(watch.inotify.Inotify, "open", lambda: None)
+    found = (await run(node, "cat table >copy; rm input"))[1]
+    assert found == {"files/copy": "table", "deleted": ["files/input"]}
+
+
+async def test_an_item_goes_on_while_the_agent_restarts(node):
+    script, files = f"cat input >>table; rm input; {WAIT}; cat .env # {{}}", node.start_client()
+    async with node.agent(script, files=files):
+        node.offer_file("input")
+        await eventually((node.path / "cache/began").exists)
+    (node.path / "cache/go").touch()
+    async with node.agent(script, files=files):
+        for _ in range(2):
+            assert (await outcome(node))[1] == {
+                "files/table": "tableinput",
+                "deleted": ["files/input"],
+                "stdout": ".env",
+            }
+            node.offer_file("input")
 
 
 async def test_a_file_among_the_settings_of_the_home_directory_is_reported(node):
-    offer(node)
-    async with agent(node, "mkdir -p ~/.config ~/.cache; cp input ~/.config; cp input ~/.cache"):
-        strays = json.loads((await node.result())[1]["notes"])["strays"]
-    assert [each for each in strays if each[0] == "~"] == ["~/.config/input"]
+    async with node.agent("mkdir -p ~/.config ~/.cache; echo >~/.config/a; echo >~/.cache/a # {}"):
+        node.offer("a")
+        assert json.loads((await node.result())[1]["notes"])["strays"] == ["~/.config/a"]
 
 
 async def test_a_failure_has_its_files_and_an_item_reads_its_block(node):
     node.offer("1", i=node.store([b"block"]))
-    async with agent(node, "cat >partial; exit 1"):
+    async with node.agent("cat >partial; exit 1 # {}"):
         result, found = await outcome(node)
     assert (result.code, found) == ("ExitStatus", {"files/partial": "block"})
 
 
 async def test_a_quick_item_cannot_return_more_than_its_scratch_space(node):
-    offer(node)
-    async with agent(node, "head -c 100000 /dev/urandom >big", scratch_bytes=50_000):
-        assert (await node.result())[0].code == "ScratchExceeded"
+    assert (await run(node, "head -c 100000 /dev/urandom >big", scratch_bytes=50_000))[0].code == "ScratchExceeded"
 
 
 async def test_an_attribute_or_a_hard_link_that_does_not_come_back_is_named(node):
-    offer(node)
-    async with agent(node, """ln table twin; python -c 'import os; os.setxattr("input", "user.a", b"")'"""):
+    async with node.agent("""ln table twin; python -c 'import os; os.setxattr("input", "user.a", b"")' # {}"""):
+        node.offer_file("input")
         notes = json.loads((await node.result())[1]["notes"])
-    assert sorted(notes["incomplete"]) == ["files/input", "files/twin"]
+    assert {"files/input", "files/twin"} <= set(notes["incomplete"])

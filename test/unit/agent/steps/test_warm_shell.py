@@ -1,7 +1,6 @@
 """The shell loop of a warm replica, with a feeder."""
 
-import io
-import tarfile
+import gzip
 from pathlib import Path
 
 import psutil
@@ -15,40 +14,28 @@ from cloudless.testing.warm_node import Node
 TWO_SLEEPERS = "sleep 60 | (sleep 61; :) # {}"
 
 
-def released_archive(files):
-    """The shared files as release 0.3 sends them: relative names, and no directories."""
-    with tarfile.open(fileobj=(data := io.BytesIO()), mode="w:gz") as tar:
-        for name, content in files.items():
-            entry = tarfile.TarInfo(name)
-            entry.size, entry.mode = len(content), 0o755
-            tar.addfile(entry, io.BytesIO(content))
-    return [data.getvalue()]
-
-
 @pytest.fixture
-def node(tmp_path):
-    (tmp_path / "replica").mkdir()
+def node(tmp_path, monkeypatch):
+    for name in ("replica", "project"):
+        (tmp_path / name).mkdir()
+    monkeypatch.chdir(tmp_path / "project")
     made = Node(tmp_path / "replica")
     made.start_shell()
     yield made
     made.kill_shell()
 
 
-@pytest.mark.parametrize(
-    ("script", "written"),
-    [
-        ("cat d/tool {}; echo {%} >&2", {"stdout": "toolinput", "stderr": "1\n"}),
-        ("cp {} {.}.copy; : >empty", {"files/d/a.copy": "input", "files/empty": ""}),
-        ("echo edited >{}", {"files/d/a.txt": "edited\n"}),
-        ("ln -s /etc/passwd link; rm ../stdout; ln -s /etc/passwd ../stdout # {}", {"files/link": "/etc/passwd"}),
-    ],
-)
-async def test_a_client_of_0_3_gets_only_what_the_item_wrote(node, script, written):
-    node.offer("d/a.txt", f=node.store([b"input"]))
-    async with node.agent(script, files=node.store(released_archive({"d/tool": b"tool"}))):
+async def test_a_link_in_place_of_the_output_is_not_followed(node):
+    node.offer("a")
+    async with node.agent('cd "$TMPDIR/.."; rm stdout; ln -s /etc/passwd stdout # {}'):
         result, files = await node.result()
-        await eventually(lambda: not list(node.path.glob("i*")))
-    assert (result.outcome, files) == (pb.ITEM_OUTCOME_SUCCEEDED, written)
+    assert (result.outcome, files) == (pb.ITEM_OUTCOME_SUCCEEDED, {})
+
+
+async def test_an_item_that_release_0_4_has_sent_is_left_to_its_next_client(node):
+    node.offer("a")
+    async with node.agent("true", files=node.store([gzip.compress(bytes(1024))])):
+        assert (await node.result())[0].code == "InputMissing"
 
 
 async def test_a_failed_item_says_that_its_checkpoint_was_not_stored(node, monkeypatch):
@@ -104,7 +91,7 @@ async def test_what_an_item_leaves_running_ends_with_it(node, start):
 
 
 async def test_a_restarted_agent_takes_the_result_and_a_restarted_shell_reports_the_interruption(node, tmp_path):
-    script = f"echo {{}} >>{tmp_path}/starts; until [ -e {tmp_path}/{{}} ]; do sleep 0.05; done; echo done"
+    script = 'cd "$CLOUDLESS_BATCH/.."; echo {} >>starts; until [ -e {} ]; do sleep 0.05; done; echo done'
     node.offer("a")
     async with node.agent(script):
         await eventually(Path(tmp_path, "starts").exists)

@@ -27,6 +27,7 @@ from cloudless.api.v1 import artifact_pb2, control_pb2
 from cloudless.batch import definition
 from cloudless.batch.core import relocation
 from cloudless.batch.core.artifacts import Packer
+from cloudless.batch.core.facts import Facts
 from cloudless.batch.model import MapOptions, MapResult
 from cloudless.batch.software import packages, targets
 from cloudless.batch.software.environments import Environments
@@ -366,7 +367,7 @@ def test_a_program_that_an_item_lacked_is_added_once_and_only_if_the_user_has_it
     nodes.nodes.add().node.device.features.add(name="batch.python", detail=OLD)
     remote, supply = Mock(call=Mock(return_value=nodes)), Mock()
     submitter = Submitter(
-        remote, BatchCommand(), None, None, MapOptions(), bucket="", activity=print, note=print, supply=supply
+        remote, BatchCommand(), Facts, None, MapOptions(), bucket="", activity=print, note=print, supply=supply
     )
     assert not submitter.prepare()[0].programs
     answers = [submitter.add_programs([name]) for name in ("mine", "strange", "installed", "installed", "node")]

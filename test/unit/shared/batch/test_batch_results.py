@@ -125,9 +125,7 @@ def test_an_output_of_any_size_is_printed_and_leaves_no_directory(tmp_path, monk
     shown, items = [], inputs_of("12")
     with closing(Printer(Observer(), shown.append, None, keeps_order=keeps_order, tags=False)) as printer:
         printer.planned(items, [1, 2])
-        collector = collection.Collector(
-            Mock(), None, None, MapSummary("b", 2), printer, has_image=True, absolute_path=""
-        )
+        collector = collection.Collector(Mock(), None, None, MapSummary("b", 2), printer, project=Mock(), own_nodes=())
         with closing(collector):
             for item in reversed(items):
                 collector._archive = lambda _, text=item.text: archive({"stdout": text.encode() * 9})

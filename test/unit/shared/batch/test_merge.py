@@ -11,18 +11,14 @@ from hypothesis import strategies as st
 
 from cloudless.archive.tarstream import END, BadArchive, Entry, Kind, header, padding
 from cloudless.batch.core.batch_files import Notes, notes_of
-from cloudless.batch.core.invocation import Invoker
-from cloudless.batch.files import trees
-from cloudless.batch.files.own_files import Own
-from cloudless.batch.files.payload import payload_of
+from cloudless.batch.files import named, trees, view
 from cloudless.batch.items.inputs import Input
-from cloudless.batch.model import MapOptions
 from cloudless.batch.outputs import merge_log
 from cloudless.batch.outputs.merge import Merger
 from cloudless.batch.outputs.merge_journal import MergeJournal
 from cloudless.batch.outputs.received import receive
 from cloudless.batch.pages import Planned
-from cloudless.core.spec import BatchCommand
+from cloudless.batch.transfer.contents import Catalogue
 from cloudless.errors import FailedPrecondition
 
 GOLDEN = Path(__file__).parents[3] / "golden" / "map-merge-journal-1.jsonl"
@@ -43,31 +39,38 @@ def tree():
 
 
 def planned(name):
-    own = trees.Tree()
-    own.add(name)
-    given = {path: trees.digest_of(path) for path in own.files.values()}
-    return Planned("key", Input(name, name, 1), Own(own, frozenset(given)), given)
+    given = {os.path.abspath(name): trees.digest_of(name)}
+    return Planned("key", Input(name, name, ord(name[0])), named.Named(set(given), inputs=set(given)), given)
 
 
 class Call:
     """One call of a command with --merge."""
 
-    def __init__(self, *arguments, command=("tool",), existing="refuse"):
-        self.journal = MergeJournal(Path("../state"))
-        sent = payload_of([*command, *arguments], MapOptions())
-        shared = {path: trees.digest_of(path) for path in sent.tree.files.values()}
+    def __init__(self, *arguments, existing="refuse"):
+        self.journal, is_visible = MergeJournal(Path("../state")), view.Visibility(["excluded", "d/excluded"])
+        sent = named.command_of(["tool", *arguments], (), (), is_visible).named
+        shared = {path: trees.digest_of(path) for path in sent.files}
         self.journal.begin(str(shared), shared, "")
-        self.merger = Merger(self.journal, sent, Invoker(BatchCommand(command=sent.command)), existing, ["a", "b"])
+        self.project, _ = view.opened([sent], is_visible, Catalogue())
+        self.merger = Merger(self.journal, self.project, sent, existing)
 
     def close(self):
         self.journal.close()
 
-    def merge(self, item, files=(), *, links=(), deleted=(), mode=0o644):
-        pieces = [header(Entry(name, Kind.SYMLINK, target=target)) for name, target in links]
-        for name, data in {**dict(files), "notes": Notes(deleted=list(deleted)).encode().decode()}.items():
-            pieces += [header(Entry(name, Kind.FILE, mode, len(data))), data.encode(), padding(len(data))]
+    def merge(self, item, files=(), *, links=(), deleted=(), mode=0o644, seen=(), is_own=False):
+        """The item has looked up the names in `seen`, and the files that it writes."""
+        names = [*seen, *(name.removeprefix("files/") for name in files if name.startswith("files/"))]
         item = planned(item) if isinstance(item, str) else item
-        return self.merger.merge(item, receive([*pieces, END], self.merger.new_path()))
+        entries = {path: self.project.entry(path) for path in map(os.path.abspath, names) if path not in item.given}
+        notes = Notes(
+            deleted=list(deleted), seen={path: entry.stamp if entry else "" for path, entry in entries.items()}
+        )
+        pieces = [header(Entry(name, Kind.SYMLINK, target=target)) for name, target in links]
+        for name, data in {**dict(files), "notes": notes.encode().decode()}.items():
+            pieces += [header(Entry(name, Kind.FILE, mode, len(data))), data.encode(), padding(len(data))]
+        received = receive([*pieces, END], self.merger.new_path())
+        received.read = {os.path.abspath(name): notes.seen[os.path.abspath(name)] for name in seen}
+        return self.merger.merge(item, received, is_own=is_own)
 
 
 def refusal(call, *arguments, **options):
@@ -97,14 +100,56 @@ def test_another_file_of_the_user_changes_only_with_overwrite(change):
     assert tree().get("mine") != "mine"
 
 
-def test_two_items_that_write_to_one_path_are_reported_also_with_overwrite_and_on_a_repeat():
+def test_two_items_that_write_to_one_path_conflict_until_the_later_one_has_seen_the_file():
     with closing(Call(existing="overwrite")) as call:
         call.merge("a", {"files/log": "a"})
-        assert refusal(call, "b", {"files/log": "b"}) == "Conflict"
-        assert "only once" in call.merge("mine", {"files/log": "a"})[0]
-    with closing(Call(existing="overwrite")) as call:
-        assert refusal(call, "b", {"files/log": "b"}) == "Conflict"
-        assert refusal(call, "b", {"files/log/below": "b"}) == "Conflict"
+        assert refusal(call, "b", {"files/log": "b"}) == refusal(call, "b", {"files/log/below": "b"}) == "Conflict"
+        assert refusal(call, "mine", {"files/log": "a"}) == "SameFile"  # it may have appended that
+        call.merger.renew()
+        call.merge("mine", {"files/log": "a"})
+    with closing(Call()) as call:
+        call.merge("b", {"files/log": "ab"})
+    assert tree()["log"] == "ab"
+
+
+@pytest.mark.parametrize("order", ["ab", "ba"])
+def test_two_copies_do_not_delete_themselves_for_having_seen_each_other(order):
+    first, second = (planned(name) for name in order)
+    with closing(Call()) as call:
+        call.merge(first, deleted=[f"files/{order[0]}"], seen=order[1])
+        assert refusal(call, second, deleted=[f"files/{order[1]}"], seen=order[0]) == "Conflict"
+
+
+def test_an_item_may_look_at_what_a_later_one_changes():
+    with closing(Call()) as call:
+        call.merge("b", deleted=["files/b"])
+        call.merge("a", {"files/a": "b was there"}, seen="b")
+    assert tree() == {"a": "b was there", "mine": "mine"}
+
+
+def test_nodes_still_get_the_files_as_they_were():
+    with closing(Call()) as call:
+        call.project.content(os.path.abspath("a"))
+        call.merge("a", {"files/a": "edited", "files/new/file": "1"})
+        call.merge("b", deleted=["files/b"])
+        assert sorted(call.project.listing(os.getcwd())) == ["a", "b", "mine"]
+        assert [call.project.content(os.path.abspath(name))[1].part(0) for name in "ab"] == [b"a", b"b"]
+
+
+def test_a_file_that_an_item_has_tested_for_outdates_its_result_by_appearing():
+    with closing(Call()) as call:
+        call.merge("a", {"files/a.out": "1"}, seen=["settings"])
+    assert states()[0] == "done"
+    Path("settings").touch()
+    assert states()[0] == "outdated"
+
+
+def test_only_an_own_machine_writes_beyond_what_the_command_names():
+    with closing(Call()) as call:
+        assert refusal(call, "a", {"up1/elsewhere": "1"}) == "OutsideProject"
+        assert refusal(call, "a", {"up30/etc/x": "1"}, is_own=True) == "OutsideProject"
+        call.merge("a", {"up1/elsewhere": "1"}, is_own=True)
+    assert Path("../elsewhere").read_text() == "1"
 
 
 def test_an_input_that_the_user_has_edited_meanwhile_stays():
@@ -145,10 +190,12 @@ def test_links_of_results_do_not_add_up_to_a_way_out():
 
 
 def test_a_file_that_the_item_never_saw_is_not_deleted():
-    Path(".env").write_text("1")
+    Path("d").mkdir()
+    for name in ("excluded", "d/excluded", "d/seen"):
+        Path(name).write_text("1")
     with closing(Call(existing="overwrite")) as call:
-        call.merge("a", deleted=["files/.env"])
-    assert ".env" in tree()
+        call.merge("a", deleted=["files/excluded", "files/d"])
+    assert sorted(tree()) == ["a", "b", "d/excluded", "excluded", "mine"]
 
 
 def test_a_result_gets_no_permission_that_the_umask_withholds():
@@ -255,15 +302,14 @@ def test_an_output_that_the_user_has_edited_is_still_the_result():
 def test_the_same_line_that_two_items_append_is_not_taken_for_one():
     with closing(Call("mine", existing="overwrite")) as call:
         call.merge("a", {"files/mine": "mine+"})
-        assert refusal(call, "b", {"files/mine": "mine+"}) == "Conflict"
+        assert refusal(call, "b", {"files/mine": "mine+"}) == "SameFile"
 
 
-def test_not_even_overwrite_replaces_the_input_of_another_item():
+def test_an_item_whose_input_another_has_replaced_does_not_count():
+    later = planned("b")
     with closing(Call(existing="overwrite")) as call:
-        assert refusal(call, "a", {"files/b": "a"}, deleted=["files/a"]) == "Conflict"
-        call.merge("b", {"files/c": "b"}, deleted=["files/b"])
         call.merge("a", {"files/b": "a"}, deleted=["files/a"])
-    assert tree() == {"b": "a", "c": "b", "mine": "mine"}
+        assert refusal(call, later, {"files/c": "b"}, deleted=["files/b"]) == "Conflict"
 
 
 def test_a_renamed_file_keeps_its_attributes_and_its_mode():
@@ -274,36 +320,7 @@ def test_a_renamed_file_keeps_its_attributes_and_its_mode():
     assert (os.getxattr("d/a", "user.tag"), Path("d/a").stat().st_mode & 0o777) == (b"red", 0o666)
 
 
-@pytest.mark.parametrize(
-    "command",
-    [
-        ["cat {} >>all"],
-        ["cd d && cat {} >> ../'a'll; echo >> {}"],
-        ["cat {} >> {//}/all"],
-        ['to=all; cat {} >> "$to"'],
-        ["cat {} >> al?"],
-        ["cat {} >> a`echo ll`"],
-        ["cat {} | tee -a all >> {}.log"],
-        ["awk -v to=all '{ print >> to }' {}"],
-        ["awk", "-v", "to=all", "{ print >> to }"],
-        ["sh", "append.sh"],
-    ],
-)
-def test_equal_inputs_that_are_appended_to_a_new_file_are_not_taken_for_one(command):
-    Path("append.sh").write_text('cat "$1" >> all')
-    with closing(Call(command=command)) as call:
-        call.merge("a", {"files/all": "same"})
-        assert refusal(call, "b", {"files/all": "same"}, deleted=["files/b"]) == "Conflict"
-
-
-def test_items_may_write_the_same_to_one_file_while_they_append_to_others():
-    with closing(Call(command=["echo same > all; echo done >> {}.log"])) as call:
-        call.merge("a", {"files/all": "same", "files/a.log": "done"})
-        call.merge("b", {"files/all": "same", "files/b.log": "done"})
-    assert tree()["b.log"] == "done"
-
-
 def test_not_even_overwrite_replaces_a_file_that_the_item_could_not_see():
     with closing(Call(existing="overwrite")) as call:
-        Path("unlisted").write_text("precious")
-        assert refusal(call, "a", {"files/unlisted": "appended"}) == "FileNotSeen"
+        Path("excluded").write_text("precious")
+        assert refusal(call, "a", {"files/excluded": "appended"}) == "FileNotSeen"

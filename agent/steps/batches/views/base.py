@@ -1,0 +1,82 @@
+"""Defines what both kinds of view offer, and the trace that an item leaves.
+
+Once an item has left its slot, `ITEM/work` in the views' directory has what it wrote, as the upper directory of an
+overlay would, and `ITEM/trace` has pairs of a path and a state, each ended by NUL. An item that touched nothing has
+neither.
+"""
+
+import contextlib
+import os
+from collections.abc import Collection
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final, Protocol
+
+from cloudless.agent.steps.shared_files import entered, regular
+from cloudless.batch.core.facts import Refusal
+
+WORK, TRACE = "work", "trace"
+DELETED: Final = "-"
+_REFUSED: Final = "!"
+_TRACE_BYTES_MAX: Final = 256 * 2**20
+
+
+class Views(Protocol):
+    """Holds the views of a replica's slots. `given` has the paths that came with an item. The methods raise OSError."""
+
+    directory: Path
+    is_mounted: bool  # at the user's own paths
+
+    def path_of(self, slot: int) -> tuple[str, ...]:
+        """Returns where the item in the slot writes, below `directory`."""
+
+    def is_ready(self, slot: int, given: Collection[str]) -> bool:
+        """Returns whether an item can start without `enter`."""
+
+    async def enter(self, slot: int, given: Collection[str]) -> None: ...
+
+    def start(self, slot: int, line: str) -> bool:
+        """Sends the line to the slot's own shell loop, and returns False if it has none."""
+
+    def is_untouched(self, slot: int) -> bool:
+        """Returns whether the item that has just ended needs no `leave`."""
+
+    async def leave(self, slot: int, item: str, given: Collection[str]) -> bool:
+        """Takes the item's work and trace from the slot. Returns False if the item must start again."""
+
+    async def adopt(self, slot: int) -> None:
+        """Takes over a slot in which an earlier agent has started an item."""
+
+    async def close(self) -> None: ...
+
+
+def refused(refusal: Refusal) -> str:
+    """Returns the state that stands for a refusal in a trace."""
+    return f"{_REFUSED}{refusal.code} {refusal.message}"
+
+
+@dataclass(slots=True)
+class Trace:
+    """Lists what an item has seen, by the states of `facts`, what it has deleted, and what it could not get."""
+
+    seen: dict[str, str] = field(default_factory=dict)
+    deleted: list[str] = field(default_factory=list)
+    refusals: list[Refusal] = field(default_factory=list)
+
+
+def trace_of(directory: int, item: str) -> Trace | None:
+    data = None
+    with contextlib.suppress(FileNotFoundError), entered(directory, item) as place, regular(place, TRACE) as file:
+        data = os.read(file, min(os.fstat(file).st_size, _TRACE_BYTES_MAX))
+    if data is None:
+        return None
+    trace, words = Trace(), os.fsdecode(data).split("\0")
+    for path, state in zip(words[::2], words[1::2], strict=False):
+        if state == DELETED:
+            trace.deleted.append(path)
+        elif state.startswith(_REFUSED):
+            code, _, message = state.removeprefix(_REFUSED).partition(" ")
+            trace.refusals += [Refusal(code, message)] if code else []
+        elif path not in trace.seen or ":" not in state:  # a digest says more than a stamp
+            trace.seen[path] = state
+    return trace

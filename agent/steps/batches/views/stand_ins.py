@@ -1,0 +1,226 @@
+"""Gives each slot a copy of the project's names on a node that cannot mount a view, such as a phone.
+
+An item that opens a stand-in is stopped, and starts again once the content has come. The copy is not at the user's
+path, and has nothing from outside the project but what the command names. An item that may notice is left to other
+nodes.
+"""
+
+import asyncio
+import os
+import posixpath
+import re
+import stat
+from collections.abc import Callable, Collection, Iterable
+from pathlib import Path
+from typing import Final
+
+from cloudless.agent.runtime import batch_shell
+from cloudless.agent.steps.artifacts import blocking
+from cloudless.agent.steps.batches.views import watch
+from cloudless.agent.steps.batches.views.base import DELETED, TRACE, WORK, refused
+from cloudless.agent.steps.batches.views.source import Refused, Source
+from cloudless.agent.steps.batches.views.tree import Tree, Use
+from cloudless.agent.steps.shared_files import entered, remove
+from cloudless.batch.core import batch_files, facts
+from cloudless.batch.core.facts import Entry, Refusal
+from cloudless.core.spec import BatchCommand
+
+_STOP_S: Final = 0.3  # in which an item may open further files, which then come together
+_FETCHES_AT_ONCE: Final = 8
+_AHEAD_BYTES_MAX: Final = 2**30
+_SCRIPT_BYTES_MAX: Final = 2**20
+
+
+class StandInViews:
+    """Implements `Views`. `directory` is the batch's, and `shared` has the files that all items get. `stop` ends the
+    item in a slot."""
+
+    is_mounted = False
+
+    def __init__(
+        self, directory: Path, source: Source, each: BatchCommand, shared: Collection[str], stop: Callable[[int], None]
+    ) -> None:
+        self.directory, self._source, self._each, self._stop = directory, source, each, stop
+        self._shared, self._lately = set(shared), set[str]()  # the latter were read by the last item
+        self._needed: dict[int, set[str]] = {}  # by slot: what its item has lacked in earlier starts
+        self._root = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+        self._trees: dict[int, Tree] = {}
+        self._entries: dict[str, Entry] = {}
+        self._clean: set[int] = set()
+        self._adopted: set[int] = set()
+        self._stopping: dict[int, asyncio.TimerHandle] = {}
+        self._paths_in: dict[str, str] = {}  # by digest: a path of the user's machine that the content names
+        self._shows_reads = False
+
+    async def open(self) -> None:
+        """Raises Refused too."""
+        await self._source.tree()
+        known = self._source.known
+        self._shows_reads = await blocking(watch.shows_reads, self._source.directory)
+        listed = (
+            (posixpath.join(at, name), entry) for at, names in known.listings.items() for name, entry in names.items()
+        )
+        self._entries = {path: entry for path, entry in (*listed, *known.entries.items()) if entry and path != "/"}
+        if self._each.at_most_once:
+            await self._fetch_ahead()
+
+    async def _fetch_ahead(self) -> None:
+        """Fetches a project of moderate size but for its hidden directories, for items that cannot start again."""
+        inside = self._each.directory.rstrip("/") + "/"
+        files = [
+            path
+            for path, entry in self._entries.items()
+            if stat.S_ISREG(entry.mode)
+            and path.startswith(inside)
+            and "/." not in posixpath.dirname(path)[len(inside) - 1 :]
+        ]
+        if sum(self._entries[path].size for path in files) <= _AHEAD_BYTES_MAX:
+            found = await self._fetch(files)
+            self._shared |= {path for path, content in found.items() if isinstance(content, Path)}
+
+    async def close(self) -> None:
+        for slot, tree in self._trees.items():
+            self._unwatch(slot)
+            tree.watch.close()
+        os.close(self._root)
+
+    def path_of(self, slot: int) -> tuple[str, ...]:
+        return (f"{batch_shell.VIEW}{slot}",)
+
+    def start(self, slot: int, line: str) -> bool:
+        self._trees[slot].watch.reset()
+        if (file := self._trees[slot].watch.file) is not None:
+            asyncio.get_running_loop().add_reader(file, self._on_events, slot)
+        return False
+
+    def _on_events(self, slot: int) -> None:
+        (tree := self._trees[slot]).watch.read()
+        if slot not in self._stopping and any(self._lacks(tree, path) for path in tree.watch.opened):
+            self._stopping[slot] = asyncio.get_running_loop().call_later(_STOP_S, self._stop, slot)
+
+    def _unwatch(self, slot: int) -> None:
+        if (file := self._trees[slot].watch.file) is not None:
+            asyncio.get_running_loop().remove_reader(file)
+        if (timer := self._stopping.pop(slot, None)) is not None:
+            timer.cancel()
+
+    @staticmethod
+    def _lacks(tree: Tree, path: str) -> bool:
+        return path not in tree.filled and path in tree.entries and tree.entries[path].size > 0
+
+    def _wanted(self, slot: int, given: Collection[str]) -> set[str]:
+        return {*self._shared, *self._lately, *self._needed.get(slot, ()), *given}
+
+    def is_ready(self, slot: int, given: Collection[str]) -> bool:
+        return slot in self._clean and self._wanted(slot, given) == self._trees[slot].filled.keys()
+
+    def _new_tree(self, slot: int) -> Tree:
+        user = os.stat(batch_shell.USER, dir_fd=self._root, follow_symlinks=False)
+        owner = None if user.st_uid == os.geteuid() else (user.st_uid, user.st_gid)
+        if slot in self._trees:
+            self._trees[slot].watch.close()
+        self._trees[slot] = Tree(self._root, self.path_of(slot)[0], owner)
+        return self._trees[slot]
+
+    async def _fetch(self, paths: Iterable[str]) -> dict[str, Path | Refusal]:
+        found: dict[str, Path | Refusal] = {}
+
+        async def fetch(left: Iterable[str]) -> None:
+            for path in left:
+                try:
+                    found[path] = self._source.directory / await self._source.content(path)
+                except Refused as error:
+                    found[path] = error.refusal
+
+        await asyncio.gather(*map(fetch, [iter(paths)] * _FETCHES_AT_ONCE))
+        return found
+
+    async def enter(self, slot: int, given: Collection[str]) -> None:
+        entries = {}
+        if slot not in self._clean:
+            self._new_tree(slot)
+            await blocking(remove, self._root, *self.path_of(slot))
+            entries = dict(self._entries)
+        self._clean.discard(slot)
+        tree, wanted = self._trees[slot], self._wanted(slot, given)
+        for path in wanted ^ tree.filled.keys():
+            while path != "/" and (path in wanted or path in tree.filled or path not in tree.entries):
+                entries[path] = self._source.known_entry(path) or Entry(stat.S_IFDIR | 0o755)
+                path = posixpath.dirname(path)
+        files = (path for path in wanted & entries.keys() if stat.S_ISREG(entries[path].mode))
+        contents = {path: found for path, found in (await self._fetch(files)).items() if isinstance(found, Path)}
+        await blocking(tree.place, entries, contents)
+        if not (tree.watch.is_working or self._shows_reads):
+            raise OSError("it has neither inotify nor times of access, so it cannot tell which files an item needs")
+        self._clean.add(slot)
+
+    def is_untouched(self, slot: int) -> bool:
+        self._unwatch(slot)
+        (found := self._trees[slot].watch).read()
+        return found.is_complete and not (found.opened or found.changed)
+
+    async def leave(self, slot: int, item: str, given: Collection[str]) -> bool:
+        tree, is_adopted = self._trees[slot], slot in self._adopted
+        self._clean.discard(slot)
+        self._adopted.discard(slot)
+        if not (tree.watch.is_complete or self._shows_reads):
+            raise OSError("its node has missed which files it opened")
+        use = await blocking(tree.use)
+        if is_adopted:
+            full = await blocking(lambda: [path for path in use.opened if not tree.is_empty(path)])
+            tree.filled = {
+                path: found.name for path, found in (await self._fetch(full)).items() if isinstance(found, Path)
+            }
+        lacking = await self._fetch([path for path in use.opened if self._lacks(tree, path)])
+        refusals = {path: found for path, found in lacking.items() if isinstance(found, Refusal)}
+        if lacking and not refusals and self._each.at_most_once:
+            what = f"it needs {posixpath.relpath(min(lacking), self._each.directory)}, and may not start again"
+            refusals[min(lacking)] = Refusal(batch_files.NO_TRUE_VIEW, what)
+        starts_again = bool(lacking) and not refusals
+        self._needed[slot] = self._needed.get(slot, set()) | lacking.keys() if starts_again else set()
+        if not starts_again:
+            self._lately = (use.opened & tree.filled.keys()).difference(given, use.written, use.deleted)
+            refusals |= await blocking(self._paths_named, tree, (use.opened & self._shared) | self._lately)
+        await blocking(self._take, tree, use, item, refusals)
+        if not is_adopted:
+            self._clean.add(slot)
+        return not starts_again
+
+    def _paths_named(self, tree: Tree, paths: Iterable[str]) -> dict[str, Refusal]:
+        """Finds the files that name a place of the user's machine. Nothing shows whether the item looked there."""
+        places = "|".join(re.escape(place) for place in (self._each.directory, self._each.home) if len(place) > 1)
+        found = {}
+        for path in (path for path in paths if path in tree.filled and tree.entries[path].size <= _SCRIPT_BYTES_MAX):
+            if (digest := tree.filled[path]) not in self._paths_in and (self._source.directory / digest).exists():
+                text = os.fsdecode((self._source.directory / digest).read_bytes())
+                above = r"|\.\./|~/" if posixpath.dirname(path) == self._each.directory else ""
+                named = re.search(rf"""(?m)^[^#\n]*?(?<![\w./])(({places or "(?!)"}{above})[^\s'"`;,)]*)""", text)
+                self._paths_in[digest] = named[1][:200] if named and "\0" not in text else ""
+            if (place := self._paths_in.get(digest)) and not self._has(tree, place):
+                what = f"{posixpath.basename(path)} names {place}, which its node cannot show"
+                found[path] = Refusal(batch_files.NO_TRUE_VIEW, what)
+        return found
+
+    def _has(self, tree: Tree, place: str) -> bool:
+        """Returns whether a path that begins with `..` or `~` leads into a directory that the tree has whole."""
+        path = posixpath.normpath(
+            re.sub("^~", lambda _: self._each.home, place) if place[0] == "~" else f"{self._each.directory}/{place}"
+        )
+        return place[0] != "/" and (path in tree.entries or posixpath.dirname(path) in self._source.known.listings)
+
+    def _take(self, tree: Tree, use: Use, item: str, refusals: dict[str, Refusal]) -> None:
+        states = [(path, tree.entries[path].stamp if path in tree.entries else facts.ABSENT) for path in use.written]
+        states += ((path, tree.entries[path].stamp) for path in use.deleted)
+        states += ((path, tree.filled[path]) for path in use.opened & tree.filled.keys())
+        states += ((path, DELETED) for path in use.deleted)
+        states += ((path, refused(refusal)) for path, refusal in refusals.items())
+        with entered(self._root, item) as place:
+            remove(place, WORK)
+            with entered(place, WORK, make=True) as work:
+                tree.take(use, work)
+            with open(os.open(TRACE, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=place), "wb") as file:
+                file.write(os.fsencode("".join(f"{path}\0{state}\0" for path, state in states)))
+
+    async def adopt(self, slot: int) -> None:
+        self._new_tree(slot).entries = dict(self._entries)
+        self._adopted.add(slot)

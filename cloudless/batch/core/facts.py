@@ -1,0 +1,113 @@
+"""Defines what a node asks the client of a batch about the user's files, and what it is told. Pure.
+
+Paths are absolute and have forward slashes. A name that is not Unicode has surrogates, which only the standard
+library's JSON keeps.
+"""
+
+from __future__ import annotations
+
+import json
+import stat
+import zlib
+from typing import Final, NamedTuple
+
+import msgspec
+
+ENTRY, LISTING, CONTENT = "entry", "listing", "content"
+TREE: Final = "tree"  # all listings of the project at once, for a node that cannot ask while an item runs
+OWN_GROUP: Final = "own"  # of artifacts that only the user's own machines may read
+# What a client has told its nodes so far, which it leaves for all of them and for the user's own when it detaches.
+LEFT_BEHIND: Final = ("shared/told", f"{OWN_GROUP}/told")
+ADDED: Final = "/.cloudless"  # the directory of a view that is not the user's
+PROGRAMS: Final = f"{ADDED}/programs"  # last on an item's PATH, with a name for each program that the user has
+# The state of a path is one of these, the digest of a file that was read, or the stamp of an entry that was not.
+ABSENT, DIRECTORY = "", "directory"
+QUESTION_CHARS_MAX: Final = 8192
+_BYTES_MAX: Final = 512 * 2**20
+
+
+class Entry(NamedTuple):
+    """Describes a file, directory or link. A size of -1 says that only its type is told, as in a long listing."""
+
+    mode: int
+    size: int = 0
+    mtime_ns: int = 0
+    target: str = ""
+
+    @property
+    def stamp(self) -> str:
+        return DIRECTORY if stat.S_ISDIR(self.mode) else f"{self.size}:{self.mtime_ns}"
+
+
+class Question(NamedTuple):
+    kind: str
+    path: str
+
+    def encode(self) -> str:
+        return json.dumps(self)
+
+    @classmethod
+    def decode(cls, text: str) -> Question:
+        """Raises ValueError."""
+        try:
+            return msgspec.convert(json.loads(text), cls)
+        except (msgspec.ValidationError, RecursionError) as error:
+            raise ValueError(str(error)) from None
+
+
+class Refusal(NamedTuple):
+    """Says why a question has no answer. Without a code, the user could not have read it either."""
+
+    code: str = ""
+    message: str = ""
+
+
+class Layout(msgspec.Struct):
+    """Says where a view has the user's files instead of the node's.
+
+    `places` yield to a directory in which the image has files, and `required` ones do not. `links` are symbolic links
+    in the root. `models` has the variables that name caches of models; what items write there stays on their node,
+    as it does in the hidden directories of `home`.
+    """
+
+    directory: str = "/"
+    home: str = ""
+    places: list[str] = []
+    required: list[str] = []
+    links: dict[str, str] = {}
+    models: dict[str, str] = {}
+
+
+class Facts(msgspec.Struct, omit_defaults=True):
+    """Tells a node about files. A content is given as `data`, or as the span from which it can be fetched."""
+
+    entries: dict[str, Entry | None] = {}
+    listings: dict[str, dict[str, Entry]] = {}
+    data: dict[str, bytes] = {}
+    spans: dict[str, str] = {}
+    refusal: Refusal | None = None
+    layout: Layout | None = None
+    more: str = ""  # the span of facts that are too long for an answer
+
+    def update(self, other: Facts) -> None:
+        """Adds the files that `other` tells about."""
+        self.entries |= other.entries
+        self.listings |= other.listings
+        self.data |= other.data
+        self.spans |= other.spans
+
+    def encode(self) -> bytes:
+        return zlib.compress(json.dumps(msgspec.to_builtins(self)).encode(), 1)
+
+    @classmethod
+    def decode(cls, data: bytes) -> Facts:
+        """Raises ValueError, also for the archives of release 0.4."""
+        try:
+            return msgspec.convert(json.loads(zlib.decompressobj().decompress(data, _BYTES_MAX)), cls)
+        except (zlib.error, msgspec.ValidationError, RecursionError) as error:
+            raise ValueError(str(error)) from None
+
+
+def is_below(path: str, directory: str) -> bool:
+    """Returns whether the path is the directory, or in it."""
+    return path == directory or path.startswith(directory.rstrip("/") + "/")

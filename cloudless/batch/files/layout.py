@@ -1,0 +1,72 @@
+"""Decides which directories a view takes from this machine. A node has its own programs, libraries and devices."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+from cloudless.batch.core import facts
+from cloudless.batch.core.facts import Layout, is_below
+from cloudless.batch.files.paths import in_view
+
+_SYSTEM: Final = re.compile(
+    r"bin|boot|dev|etc|lib(32|64|x32|exec)?|lost\+found|nix|proc|run|sbin|snap|sys|usr|var|apex|system\w*|vendor"
+    r"|Applications|Library|System"
+)
+_USERS_IN_SYSTEM: Final = ("/var/tmp", "/var/home", "/var/mnt", "/run/media")  # noqa: S108
+_DATA_IN_SYSTEM: Final = re.compile(r"/(var|Library|run/user|usr/(local/)?(share|src))/.+")
+
+
+def model_caches() -> dict[str, str]:
+    """Returns the caches of Hugging Face and PyTorch that this machine has, by the variables that name them."""
+    torch = os.environ.get("TORCH_HOME") or _cache() / "torch"
+    hub = os.environ.get("HF_HUB_CACHE") or _hugging_face() / "hub"
+    found = {"HF_HUB_CACHE": hub, "TORCH_HOME": torch}
+    return {name: os.path.realpath(path) for name, path in found.items() if os.path.isdir(path)}
+
+
+def model_tokens() -> list[str]:
+    token = Path(os.environ.get("HF_TOKEN_PATH") or _hugging_face() / "token").expanduser()
+    return [os.path.realpath(path) for path in (token, token.with_name("stored_tokens"))]
+
+
+def _cache() -> Path:
+    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+
+
+def _hugging_face() -> Path:
+    return Path(os.environ.get("HF_HOME") or _cache() / "huggingface").expanduser()
+
+
+def layout_of(input_directories: Iterable[str], *, has_image: bool) -> Layout:
+    """An image keeps its home directory, where it may have settings and models."""
+    home, directory = in_view(os.path.realpath(Path.home())), in_view(".")
+    models = {name: in_view(path) for name, path in model_caches().items()}
+    found = Layout(directory, home, required=[facts.ADDED, directory], models=models)
+    tops = [f"/{name}" for name in _root_names() if name[0] != "." and not _SYSTEM.fullmatch(name)]
+    for path in (*tops, *_USERS_IN_SYSTEM) if os.sep == "/" else ():
+        if os.path.islink(path) and path in tops:
+            found.links[path[1:]] = os.readlink(path)
+        elif os.path.isdir(path) and os.path.realpath(path) == path:
+            found.places.append(path)
+    wanted = [*models.values(), *([home] if os.path.isdir(Path.home()) else [])]
+    found.places += [f"/{path.split('/')[1]}" for path in (directory, home) if os.sep != "/"] + wanted
+    for path in sorted(set(map(in_view, input_directories))):
+        is_covered = any(is_below(path, place) for place in (*found.required, *([] if has_image else found.places)))
+        if (
+            not is_covered
+            and path != "/"
+            and (_DATA_IN_SYSTEM.fullmatch(path) or not _SYSTEM.fullmatch(path.split("/")[1]))
+        ):
+            found.required.append(path)
+    return found
+
+
+def _root_names() -> list[str]:
+    try:
+        return os.listdir("/")
+    except PermissionError:  # on Android
+        return []
