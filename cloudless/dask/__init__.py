@@ -5,15 +5,19 @@
 
 In the caller:
 cluster       the cluster manager; start here
-project       the caller's modules and files, which go along
+project       the caller's modules
+deployment    defines the cluster in the fabric, with the view of the caller's files
+caller_files  takes the files that tasks write, and gives workers what has changed
 requirements  the caller's packages, at their installed versions
 pool          keeps the workers running, each as an item of a batch
 hub           opens a link to each worker, and relays between workers
 scheduler     Dask's scheduler, for workers that vanish
 cleanup       deletes a cluster from the fabric, also after its caller was killed
 
-On the nodes too, so these import nothing else of Cloudless:
+On the nodes too, so these import nothing else of Cloudless but `host.inotify`:
 worker        the program of an item
+worker_files  fetches changes before a task, and sends its files after it
+pieces        files as messages
 links         many channels in one TLS connection
 comms         Dask's transport over those channels
 caches        keeps a script's `functools.cache` across tasks

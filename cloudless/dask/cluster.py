@@ -7,6 +7,7 @@ import atexit
 import concurrent.futures
 import contextlib
 import logging
+import os
 import secrets
 import threading
 from collections.abc import Collection, Coroutine, Generator, Sequence
@@ -20,12 +21,14 @@ from distributed.utils import NoOpAwaitable, silence_logging_cmgr
 
 from cloudless.api.v1 import control_pb2
 from cloudless.batch.core.batch_names import DASK_PREFIX
+from cloudless.batch.files.view import Visibility
 from cloudless.batch.model import MapOptions
 from cloudless.batch.remote import Remote
 from cloudless.batch.transfer.contents import Catalogue
 from cloudless.batch.transfer.supply import Supply
 from cloudless.client import Client
 from cloudless.dask import caches, cleanup, comms, deployment, project, requirements
+from cloudless.dask.caller_files import CallerFiles
 from cloudless.dask.hub import Hub
 from cloudless.dask.pool import Pool
 from cloudless.dask.scheduler import Scheduler
@@ -47,7 +50,8 @@ _OPTIONS: Final = frozenset(
 class Cluster(DaskCluster):
     """Runs a Dask cluster on the nodes of a fabric. It is ready once its first workers are, and ends with this process.
 
-    Results are unpickled here, so each node with a worker can run code in this process. Choose them by `node_selector`.
+    Results are unpickled here, so each node with a worker can run code in this process. Only the user's own
+    machines therefore run workers, unless `lent_nodes` is set or `node_selector` has a `restricted/` label.
 
     `n_workers` limits the workers, as `scale` does; by default each core that a node lends has one. `packages` has
     further requirements. `fabric` supplies the coordinators, credential and namespace, which are by default those of
@@ -62,6 +66,7 @@ class Cluster(DaskCluster):
         n_workers: int | None = None,
         *,
         packages: Sequence[str] = (),
+        lent_nodes: bool = False,
         fabric: Client | None = None,
         dashboard_port: int | None = 8787,
         asynchronous: bool = False,
@@ -69,20 +74,23 @@ class Cluster(DaskCluster):
     ) -> None:
         """Checks the options, sets up the pool, and starts the cluster unless it is in a running loop."""
         if unknown := sorted(options.keys() - _OPTIONS):
-            raise TypeError(
-                f"Cluster has no option {unknown[0]!r}; it has n_workers, packages, {', '.join(sorted(_OPTIONS))}"
-            )
+            known = sorted({*_OPTIONS, "n_workers", "packages", "lent_nodes"})
+            raise TypeError(f"Cluster has no option {unknown[0]!r}; it has {', '.join(known)}")
         if any(
             isinstance(value, str)
             for value in (packages, *map(options.get, ("include", "exclude", "programs", "secrets")))
         ):
             raise InvalidArgument("packages, programs, secrets, include and exclude are lists")
-        limit, self._options, self._dashboard_port = (
-            _checked_worker_count(n_workers),
-            MapOptions(**options),
-            dashboard_port,
+        limit, self._dashboard_port = _checked_worker_count(n_workers), dashboard_port
+        self._options = deployment.with_trusted_nodes(MapOptions(**options), lent_nodes=lent_nodes)
+        self._project = project.of_caller(is_visible := Visibility(self._options.exclude))
+        self._files = CallerFiles(
+            os.getcwd(),
+            is_visible=is_visible,
+            modules=project.own_modules,
+            shares_data=deployment.is_own_only(self._options),
+            note=self._note,
         )
-        self._project = project.of_caller(self._options)
         self._requirements = requirements.requirements_of(self._project, self._options, packages)
         given = fabric or Client.from_context()
         self._fabric = Client(given._context, namespace=given.namespace)  # its own, because closing it ends all calls
@@ -93,6 +101,7 @@ class Cluster(DaskCluster):
         self._pool = Pool(
             self._remote,
             self._supply,
+            self._files,
             connect=lambda address, start: self._on_loop(self._connect(address, start)),
             retire=lambda left: self._on_loop(self.scheduler.retire_down_to(left)),
             note=self._note,
@@ -132,13 +141,15 @@ class Cluster(DaskCluster):
         caches.register()
         guard = cleanup.Guard(self._fabric._context, self._fabric.namespace, self.name)
         stack.callback(self._delete, guard)
-        threading.Thread(target=self._keep_workers, name=self.name, daemon=True).start()
+        (keeper := threading.Thread(target=self._keep_workers, name=self.name, daemon=True)).start()
+        stack.push_async_callback(self._await_last_files, keeper)
         self._hub = Hub(self.name, self._fabric._transport, self.security.get_connection_args("client")["ssl_context"])
         stack.callback(self._hub.close)
         self.scheduler = Scheduler(
             host="127.0.0.1",
             port=0,
             security=self.security,
+            files=self._files,
             dashboard=self._dashboard_port is not None,
             dashboard_address=f"127.0.0.1:{self._dashboard_port or 0}",
             allowed_failures=max(_LOST_WORKERS_MAX, dask.config.get("distributed.scheduler.allowed-failures")),
@@ -159,17 +170,35 @@ class Cluster(DaskCluster):
         """Defines the cluster in the fabric and runs the pool, in its own thread. Closes the cluster on failure."""
         send, namespace = self._fabric._transport.send, self._fabric.namespace
         try:
+            has_own = deployment.has_own_nodes(self._remote, self._options)
             wanted = requirements.with_python(self._requirements, deployment.platforms_of(self._fabric, self._options))
             cleanup.delete_abandoned(send, namespace)
             keys = {"certificate": self.security.tls_worker_cert, "key": self.security.tls_worker_key}
-            deployment.define(self._remote, self._supply, self._project, wanted, self._options, **keys, note=self._note)
+            deployment.define(
+                self._remote,
+                self._supply,
+                self._project,
+                wanted,
+                self._options,
+                **keys,
+                has_own=has_own,
+                note=self._note,
+            )
             self._pool.run(self._stop, self._ready)
+            self._pool.finish()
         except Exception as error:
             if not self._ready.done():
                 self._ready.set_exception(error)
             elif not self._stop.is_set():  # clients must not wait for workers that will never come
                 log.error("cluster %s ends: %s", self.name, error, exc_info=not isinstance(error, CloudlessError))
                 self._on_loop(self._close())
+
+    async def _await_last_files(self, keeper: threading.Thread) -> None:
+        """Waits while the pool's thread takes the workers' last files. An exiting process can start no thread."""
+        while self._files.workers and keeper.is_alive():  # noqa: ASYNC110
+            await asyncio.sleep(0.02)
+        for name in list(self._files.workers):
+            self._files.forget(name)
 
     def _update_worker_status(self, op: str, msg: object) -> None:
         """Applies a worker update from the scheduler, records which workers have arrived, and wakes the pool."""

@@ -22,7 +22,7 @@ from typing import Final
 from cloudless.aio.backoff import Backoff
 from cloudless.api import rpc
 from cloudless.api.v1 import batch_pb2, control_pb2, run_pb2
-from cloudless.archive.tarstream import BadArchive
+from cloudless.archive.tarstream import BadArchive, Kind
 from cloudless.batch import runs
 from cloudless.batch.core import batches
 from cloudless.batch.core.artifacts import Span
@@ -31,6 +31,7 @@ from cloudless.batch.nodes import PATIENCE_S, NodeWatch, idleness
 from cloudless.batch.outputs import received
 from cloudless.batch.remote import Remote
 from cloudless.batch.transfer.supply import Supply
+from cloudless.dask.caller_files import CallerFiles
 from cloudless.dask.worker import PORT_IN_USE, name_of
 from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
 
@@ -41,6 +42,7 @@ _BUSY_PERIOD_S: Final = 0.1
 _PERIOD_S: Final = 1.0
 _BUSY_S: Final = 5.0  # after a change, more usually follow
 _LAST_WORDS_S: Final = 3.0  # for a worker that has crashed to report why
+_RESULT_S: Final = 60.0  # for one that has run tasks to deliver its last files
 _STRAGGLERS_S: Final = 5.0
 _PORTS: Final = range(20_000, 30_000)  # below the node ports, and those that Linux assigns
 _GONE: Final = ("Away", "Paused", "Frozen", "Stopping")
@@ -62,19 +64,21 @@ class Pool:
     `wake`, `dismiss` and `names`.
 
     `connect` opens a link to an address. `retire` ends idle workers until that many are left, and keeps their results.
+    `files` gets what a worker has written and not sent when it ends.
     """
 
     def __init__(
         self,
         remote: Remote,
         supply: Supply,
+        files: CallerFiles,
         *,
         connect: Callable[[str, control_pb2.PortForwardStart], Future[None]],
         retire: Callable[[int], Future[object]],
         note: Callable[[str], None],
     ) -> None:
         self._remote, self._connect, self._retire, self._note = remote, connect, retire, note
-        self._supply = supply
+        self._supply, self._files = supply, files
         self.limit: int | None = None  # None: a worker for each slot
         self.arrived: set[str] = set()  # the names of the present workers that have reached the scheduler
         self._workers: dict[int, _Worker] = {}  # by run
@@ -113,10 +117,24 @@ class Pool:
             if not ready.done() and self._is_ready(survey):
                 ready.set_result(None)
             self._watch.check(has_worked=self._has_worked)
+            self._supply.answers.access.ask_user(lambda _: None)
             self._supply.check(is_stuck=self._watch.is_stuck)
             self._check_nodes(survey)
             is_busy = time.monotonic() - self._changed_s < _BUSY_S or not ready.done()
             self._woken.wait(_BUSY_PERIOD_S if is_busy else _PERIOD_S)
+
+    def finish(self) -> None:
+        """Waits for the workers, which the scheduler has closed, and takes their last files."""
+        until_s = time.monotonic() + _RESULT_S
+        for worker in list(self._workers.values()):
+            while name_of(worker.port) in self._files.workers:
+                if outcomes := runs.outcomes(self._remote, worker.page):
+                    self._take_result(worker, outcomes[0])
+                    break
+                if not worker.page.is_live or time.monotonic() > until_s:
+                    break
+                time.sleep(_BUSY_PERIOD_S / 2)
+            self._files.forget(name_of(worker.port))
 
     def _check_nodes(self, survey: batch_pb2.ListBatchNodesResponse) -> None:
         """Raises FailedPrecondition if no node takes a first worker in time, so that `Cluster()` does not hang."""
@@ -143,7 +161,10 @@ class Pool:
         live = set(runs.live(self._remote))
         for worker in list(self._workers.values()):
             name = name_of(worker.port)
-            if worker.page.id not in live and name not in self._dismissed:
+            is_due = name in self.arrived and time.monotonic() > worker.end_s
+            if name in self._dismissed and name in self._files.workers and worker.link and worker.link.cancel():
+                worker.end_s = time.monotonic() + _RESULT_S
+            if worker.page.id not in live:
                 has_arrived, failure = name in self.arrived, self._failure_of(worker)
                 if worker.page.is_cancelled:  # the pool forgets the runs that it cancels itself
                     raise FailedPrecondition("it was cancelled in the fabric", reason="BatchEnded")
@@ -152,7 +173,7 @@ class Pool:
                     self._note(f"warning: a Dask worker has failed: {failure}")
                 elif failure:
                     self._failed(failure)
-            elif name in self._dismissed or (name in self.arrived and time.monotonic() > worker.end_s):
+            elif is_due or (name in self._dismissed and name not in self._files.workers):
                 self._end(worker)
 
     def _follow(self, survey: batch_pb2.ListBatchNodesResponse) -> None:
@@ -165,7 +186,7 @@ class Pool:
                 worker.is_placed, self._changed_s = True, time.monotonic()
             if node.reason in _GONE:  # Dask itself would wait five minutes for its heartbeat
                 self._end(worker)
-            elif worker.link is None or (worker.link.done() and worker.link.exception() is not None):
+            elif (link := worker.link) is None or (link.done() and not link.cancelled() and link.exception()):
                 self._check_access(worker.link)
                 start = control_pb2.PortForwardStart(
                     namespace=self._remote.namespace, replica_id=node.replica_id, port=worker.port
@@ -176,7 +197,9 @@ class Pool:
     def _on_link_end(self, worker: _Worker, link: Future[None]) -> None:
         """Schedules a worker's removal after a short grace period, if its link ended without an error."""
         if not link.cancelled() and link.exception() is None:
-            worker.end_s = time.monotonic() + _LAST_WORDS_S
+            worker.end_s = time.monotonic() + (
+                _RESULT_S if name_of(worker.port) in self._files.workers else _LAST_WORDS_S
+            )
             self.wake()
 
     def _check_access(self, link: Future[None] | None) -> None:
@@ -215,6 +238,7 @@ class Pool:
             self._remote.call(rpc.CancelWorkflowRun, request)
         runs.delete(self._remote, worker.page)
         del self._workers[worker.page.id]
+        self._files.forget(name_of(worker.port))
         self._has_worked |= name_of(worker.port) in self.arrived
         self.arrived.discard(name_of(worker.port))
         self._dismissed.discard(name_of(worker.port))
@@ -225,17 +249,28 @@ class Pool:
         outcome = next(iter(runs.outcomes(self._remote, worker.page)), None)
         if outcome is None:
             return worker.page.failure
+        lines = self._take_result(worker, outcome)
         if outcome.message.endswith(f"status {PORT_IN_USE}") or outcome.code in ("Lost", "Interrupted"):
             return ""
         if not outcome.code and name_of(worker.port) in self.arrived:
             return ""
         cause = outcome.message or "this machine could not connect to it"
-        lines: list[str] = []
+        return "\n  ".join([f"on {outcome.output.node}, {cause}", *lines])
+
+    def _take_result(self, worker: _Worker, outcome: runs.Outcome) -> list[str]:
+        """Takes the files of a worker that has ended, and returns the last lines of its error output."""
         with tempfile.TemporaryDirectory() as scratch, contextlib.suppress(NotFound, BadArchive, OSError):
             archive = self._remote.read(Span.parse(outcome.output.artifact)) if outcome.output.artifact else ()
-            if path := received.receive(archive, Path(scratch, "result")).streams.get(batches.STDERR):
-                lines = path.read_text(errors="replace").splitlines()[-_LAST_LINES:]
-        return "\n  ".join([f"on {outcome.output.node}, {cause}", *lines])
+            result = received.receive(archive, Path(scratch, "result"))
+            files = dict.fromkeys(("/".join(received.parts_of(name)) for name in result.notes.deleted), "")
+            for written in result.written:
+                if written.entry.kind is Kind.FILE:
+                    received.set_date(written)
+                    files["/".join(written.parts)] = str(written.content)
+            self._files.put_rest(name_of(worker.port), files, has_failed=bool(outcome.code))
+            if path := result.streams.get(batches.STDERR):
+                return path.read_text(errors="replace").splitlines()[-_LAST_LINES:]
+        return []
 
     def _failed(self, cause: str) -> None:
         """Counts a failed start and delays the next. Raises FailedPrecondition if no worker seems able to start."""

@@ -1,8 +1,8 @@
-"""Adapts Dask's scheduler to workers that vanish with their devices."""
+"""Adapts Dask's scheduler to workers that vanish with their devices, and that have their own copies of files."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 import distributed
@@ -13,6 +13,8 @@ from distributed.protocol.serialize import Serialized, merge_and_deserialize
 from distributed.versions import get_versions
 from tornado import web
 from tornado.httputil import HTTPServerRequest
+
+from cloudless.dask.caller_files import CallerFiles
 
 _AHEAD_S: Final = 0.5
 _AHEAD_MAX: Final = 64
@@ -47,12 +49,41 @@ class _DashboardLoader(web.Application):
 
 
 class Scheduler(distributed.Scheduler):
-    def __init__(self, *, dashboard: bool, **options: Any) -> None:
+    def __init__(self, *, dashboard: bool, files: CallerFiles, **options: Any) -> None:
         """Creates the scheduler, with a dashboard that is loaded on demand if one is wanted."""
         super().__init__(dashboard=False, **options)
         if dashboard:
             self.http_application.add_application(_DashboardLoader(self))
-        self._configured_saturation = self.WORKER_SATURATION
+        self._configured_saturation, self._files = self.WORKER_SATURATION, files
+        self.handlers.update(
+            begin_files=files.begin, get_files=files.get, end_files=files.end, put_files=self._put_files
+        )
+
+    async def add_client(self, comm: Any, client: str, versions: dict[str, Any]) -> None:
+        """Looks for changed files before the tasks of a message are submitted, once for all of them."""
+        read = comm.read
+
+        async def read_and_compare(*arguments: Any, **options: Any) -> Any:
+            messages = await read(*arguments, **options)
+            if any(isinstance(message, dict) and message.get("op") == "update-graph" for message in messages):
+                if self._files.compare():  # a worker unpickles a task when it arrives
+                    await self.broadcast(msg={"op": "fetch_files"}, on_error="ignore")
+                self._announce_files()
+            return messages
+
+        comm.read = read_and_compare
+        await super().add_client(comm, client, versions)
+
+    def _put_files(self, worker: str, key: Any, batch: Sequence[Any]) -> str:
+        problem = self._files.put(worker, key, batch)
+        if (task := self.tasks.get(key)) is not None and task.dependents:
+            self._announce_files()
+        return problem
+
+    def _announce_files(self) -> None:
+        if self._files.has_news():
+            for address in self.workers:
+                self.worker_send(address, {"op": "files-changed"})
 
     def stimulus_queue_slots_maybe_opened(self, *, stimulus_id: str) -> None:
         """Gives workers more short tasks ahead than Dask would, because each message passes a coordinator."""

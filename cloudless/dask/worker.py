@@ -16,6 +16,7 @@ import sys
 import tempfile
 import threading
 import warnings
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 import cloudless.dask
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 
 CERTIFICATE: Final = "CLOUDLESS_DASK_CERTIFICATE"
 KEY: Final = "CLOUDLESS_DASK_KEY"
+DIRECTORY: Final = "CLOUDLESS_DASK_DIRECTORY"  # the caller's, in hex; only a mounted view has that path
 PORT_IN_USE: Final = 75  # an exit status
 CALLER_WAIT_S: Final = 30.0
 SILENCE_S_MAX: Final = 300.0  # the scheduler answers each heartbeat, so this means that the caller's machine is gone
@@ -33,6 +35,7 @@ _GATHER_S: Final = 0.1
 _PROMPT_S: Final = 0.002  # Dask's own interval
 _READY_MIN: Final = 4
 _FATAL: Final = threading.Event()
+_BEFORE_EXIT: Final[list[Callable[[], None]]] = []
 
 
 def name_of(port: int) -> str:
@@ -116,8 +119,9 @@ async def _work(name: str, listener: socket.socket, memory_bytes: int) -> None:
     import distributed
 
     from cloudless.dask import caches, comms
+    from cloudless.dask.worker_files import FileWorker
 
-    class Worker(distributed.Worker):
+    class Worker(FileWorker):
         def start_http_server(self, *_: Any, **__: Any) -> None:
             """Opens no port for metrics, which would have no authentication."""
 
@@ -148,7 +152,10 @@ async def _work(name: str, listener: socket.socket, memory_bytes: int) -> None:
         memory_limit=memory_bytes or "auto",
         security=security,
         local_directory=tempfile.gettempdir(),
+        root=os.getcwd(),
+        has_stand_ins=os.fsencode(os.getcwd()).hex() != os.environ.pop(DIRECTORY),
     )
+    _BEFORE_EXIT.append(worker.remove_shared_files)
     await worker
     sys.stdout, sys.stderr = _Output(worker, 1), _Output(worker, 2)
     await worker.finished()
@@ -162,6 +169,8 @@ def _no_cluster(*_: Any, **__: Any) -> NoReturn:
 def _exit() -> NoReturn:
     """Exits at once, without waiting for a running task. The status is 1 if Dask has logged an error of its own, such
     as a task that cannot be unpickled, so that the caller shows it."""
+    for step in _BEFORE_EXIT:
+        step()
     os._exit(int(_FATAL.is_set()))
 
 

@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.batch.files.trees import Tree
 from cloudless.batch.model import MapOptions
 from cloudless.dask import project, requirements
 from cloudless.testing import package_files
@@ -28,7 +27,7 @@ def tell(*values):
     print(json.dumps(values), flush=True)
 """
 FEATURES = """
-import socket, ssl, urllib.request
+import importlib, socket, ssl, urllib.request
 import dask.bag, distributed, joblib
 import helper
 
@@ -40,6 +39,14 @@ def model():
 
 def apply(number):
     return helper.twice(number) * model()
+
+def read(path):
+    with open(path) as file:
+        return file.read()
+
+def write(path):
+    with open(path, "w") as file:
+        file.write(path)
 
 def refuses_strangers(address):
     context = ssl.create_default_context()
@@ -67,7 +74,15 @@ with Cluster(jobs=2, dashboard_port=0) as cluster, cluster.get_client() as clien
     tell(dask.bag.range(40, npartitions=4).groupby(lambda each: each % 2, shuffle="tasks").count().compute())
     with joblib.parallel_config("dask"):
         tell(joblib.Parallel(n_jobs=-1)(joblib.delayed(helper.twice)(each) for each in range(3)))
-    tell(type(client.submit(open, "unnamed" + ".txt").exception()).__name__)
+    tell(sorted(set(client.gather([client.submit(read, "unnamed.txt", workers=each, pure=False) for each in workers]))))
+    os.mkdir("out")
+    client.gather([client.submit(write, f"out/{number}", workers=each) for number, each in enumerate(workers)])
+    tell(sorted(os.listdir("out")), client.submit(read, "out/0", workers=workers[-1]).result())
+    client.submit(write, ".late/file", workers=workers[0]).result()
+    with open("helper.py", "a") as file:
+        file.write("def thrice(number): return 3 * number")
+    importlib.reload(helper)
+    tell(client.gather([client.submit(helper.thrice, 1, workers=each, pure=False) for each in workers]))
     refusals = [client.submit(worker_refuses_strangers, workers=each, pure=False) for each in workers]
     tell(all(client.gather(refusals)), refuses_strangers(("127.0.0.1", cluster.scheduler.port)))
     link = cluster.dashboard_link
@@ -128,7 +143,7 @@ with Cluster(1, node_selector={"node": "server"}, dashboard_port=None) as cluste
 
 @pytest.fixture(scope="module")
 def wheels(tmp_path_factory):
-    imports = project.Project(Path(__file__), Tree(), {}, {"joblib"}, [])
+    imports = project.Project(Path(__file__), set(), [], {"joblib"})
     pins = requirements.requirements_of(imports, MapOptions(requirements=False), ["joblib"]).listed
     package_files.repack_installed(directory := tmp_path_factory.mktemp("wheels"), [pin.split("=")[0] for pin in pins])
     return directory
@@ -177,6 +192,7 @@ def stored(pool, kind):
 def test_dask_and_joblib_work_on_every_kind_of_node_and_each_worker_loads_a_model_once(pool, program):
     Path("helper.py").write_text("from cloudless.dask import Cluster\ndef twice(number): return 2 * number\n")
     Path("model.txt").write_text("7".ljust(200_000))  # large enough to go by its digest
+    Path(".late").mkdir()  # workers do not watch it
     Path("unnamed.txt").write_text("private")
     process = program(FEATURES, stderr=subprocess.PIPE)
     assert told(process) == [["laptop", "laptop", "phone", "phone", "server", "server"]]
@@ -185,7 +201,9 @@ def test_dask_and_joblib_work_on_every_kind_of_node_and_each_worker_loads_a_mode
     assert told(process) == [True]
     assert told(process) == [2]
     assert told(process) == [[0, 2, 4]]
-    assert told(process) == ["FileNotFoundError"]
+    assert told(process) == [["private"]]
+    assert told(process) == [list("012345"), "out/0"]
+    assert told(process) == [[3] * 6]
     assert told(process) == [True, True]
     assert told(process) == ["http://127.0.0.1", 200, "127.0.0.1"]
     (key,) = told(process)
@@ -198,7 +216,8 @@ def test_dask_and_joblib_work_on_every_kind_of_node_and_each_worker_loads_a_mode
     assert process.returncode == 0
     assert "Traceback" not in said
     assert "Mismatch" not in said
-    assert "every worker's device gets model.txt;" in said
+    assert "lost" not in said
+    assert Path(".late/file").exists()
     assert not remains(pool, ("workflows", "secrets"))
 
 

@@ -10,9 +10,11 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from cloudless.batch.model import MapOptions
 from cloudless.batch.software.packages import Requirements
 from cloudless.batch.software.targets import Target
-from cloudless.dask import requirements
+from cloudless.core.nodes.own_machines import OWN_SELECTOR
+from cloudless.dask import deployment, requirements
 from cloudless.host.python_packages.interpreter import Interpreter
 
 REPORT = """
@@ -20,10 +22,11 @@ def report(**options):
     import json, os
     from cloudless.batch.model import MapOptions
     from cloudless.dask import project, requirements
-    found = project.of_caller(options := MapOptions(**options))
-    files = [os.path.relpath(path) for name, path in found.tree.files.items() if not name.startswith("cloudless-dask/")]
+    from cloudless.batch.files.view import Visibility
+    found = project.of_caller(Visibility((options := MapOptions(**options)).exclude))
+    files = map(os.path.relpath, found.files)
     lines = requirements.requirements_of(found, options).listed
-    print(json.dumps([sorted(files), sorted(found.tree.stand_ins), lines]))
+    print(json.dumps([sorted(files), lines]))
 """
 
 
@@ -42,8 +45,7 @@ def taken(code, files=(), *, is_script=True, options=""):
     arguments = ["main.py"] if is_script else ["-c", code]
     done = subprocess.run([sys.executable, *arguments], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
-    files, stand_ins, lines = json.loads(done.stdout)
-    assert not stand_ins
+    files, lines = json.loads(done.stdout)
     return files, set(lines)
 
 
@@ -54,7 +56,7 @@ def pins(*names):
 def test_a_script_without_a_list_brings_what_it_imports_at_the_installed_versions():
     files = {"helper.py": "def load():\n    import rich\n    open('model.bin')", "model.bin": "", "diary.txt": ""}
     sent, lines = taken("import helper, numpy", files)
-    assert sent == ["helper.py", "main.py", "model.bin"]
+    assert sent == ["helper.py", "main.py"]
     assert lines >= pins("distributed", "dask", "cloudpickle", "numpy", "rich", "pygments")
     assert not [line for line in lines if line.startswith(("cloudless", "grpcio", "pytest", "helper"))]
 
@@ -80,11 +82,8 @@ def test_the_list_of_a_project_adds_to_its_imports(files, is_script):
     assert not [line for line in lines if "cloudless" in line]
 
 
-def test_files_and_packages_can_be_left_out():
-    sent, lines = taken(
-        "import numpy\nFILE = 'big.bin'", {"big.bin": ""}, options="requirements=False, exclude=['big' + '.bin']"
-    )
-    assert sent == ["main.py"]
+def test_packages_can_be_left_out():
+    _, lines = taken("import numpy", options="requirements=False")
     assert lines & pins("numpy", "distributed") == pins("distributed")
 
 
@@ -100,6 +99,15 @@ def test_python_goes_along_if_a_node_needs_it_and_can_run_it(nodes, goes_along):
     platforms = [Target("", Interpreter(f"{series}.1", "x86_64", library)) for series, library in nodes]
     wanted = requirements.with_python(Requirements(None, None), platforms)
     assert wanted.programs == (f"python={requirements.SERIES}",) * goes_along
+
+
+@pytest.mark.parametrize(
+    ("selector", "lent_nodes", "is_own_only"),
+    [({}, False, True), ({"gpu": "yes"}, False, True), ({"restricted/owner": "me"}, False, False), ({}, True, False)],
+)
+def test_only_own_machines_run_workers_unless_the_caller_trusts_others(selector, lent_nodes, is_own_only):
+    options = deployment.with_trusted_nodes(MapOptions(node_selector=selector), lent_nodes=lent_nodes)
+    assert options.node_selector == selector | (OWN_SELECTOR if is_own_only else {})
 
 
 def test_without_dask_the_import_names_the_extra():

@@ -1,12 +1,15 @@
 """Workers hold more tasks only while those are short."""
 
 import asyncio
+from unittest.mock import Mock
 
 import distributed
 import pytest
 
 from cloudless.dask.scheduler import Scheduler, saturation
 from cloudless.testing.waiting import eventually
+
+FILES = Mock(has_news=bool, compare=bool)
 
 
 @pytest.mark.parametrize(("duration_s", "wanted"), [(-1, 1.1), (0, 64), (0.125, 4), (10, 1.1)])
@@ -23,7 +26,7 @@ async def test_the_scheduler_keeps_dasks_own_invariants_while_it_changes_the_sat
 
     async with (
         Scheduler(
-            host="127.0.0.1", port=0, dashboard=False, dashboard_address="127.0.0.1:0", validate=True
+            host="127.0.0.1", port=0, dashboard=False, files=FILES, dashboard_address="127.0.0.1:0", validate=True
         ) as scheduler,
         distributed.Worker(scheduler.address, nthreads=1, dashboard_address="127.0.0.1:0"),
         distributed.Client(scheduler.address, asynchronous=True) as client,
@@ -36,7 +39,7 @@ async def test_the_scheduler_keeps_dasks_own_invariants_while_it_changes_the_sat
 
 async def test_the_last_worker_stays_without_an_attempt_to_end_it_while_it_has_results():
     async with (
-        Scheduler(host="127.0.0.1", port=0, dashboard=False, dashboard_address="127.0.0.1:0") as scheduler,
+        Scheduler(host="127.0.0.1", port=0, dashboard=False, files=FILES, dashboard_address="127.0.0.1:0") as scheduler,
         distributed.Worker(scheduler.address, nthreads=1, dashboard_address="127.0.0.1:0"),
         distributed.Client(scheduler.address, asynchronous=True) as client,
     ):
