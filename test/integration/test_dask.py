@@ -288,7 +288,7 @@ for options in (
         tell(error.reason, error.message)
 """
     process = program(code)
-    assert told(process) == ["NoNodes", "no node has the labels node=none"]
+    assert told(process) == ["NoNodes", "no node has the labels node=none,cloudless.dev/own=true"]
     for expected, cause in (("BuildFailed", "no-such-package"), ("WorkerCannotStart", "fortnight")):
         reason, message = told(process)
         assert reason == expected
