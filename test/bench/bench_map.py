@@ -1,7 +1,8 @@
 """`cloudlessctl map` against GNU parallel and Dask on the same cores. Needs root, for containers.
 
 Each side starts warm: the fabric has assembled its image, and Dask's cluster is up. The time of `map` is that of the
-whole command, with the start of its containers. Name parts to run only those: parallel, dask, slow, scale, release.
+whole command, with the start of its containers. Name parts to run only those: parallel, dask, slow, scale, release,
+many.
 """
 
 from __future__ import annotations
@@ -147,13 +148,34 @@ def against_release(report: Report) -> None:
     released = LAST.compiled_programs()
     rounds = [(trivial_times(released), trivial_times(None)) for _ in range(ROUNDS)]
     for at, what in enumerate(("5,000 times echo", "the same beside a shared file of 1 GiB")):
-        ratio(report, what, f"release {LAST.version}", [(old[at], new[at]) for old, new in rounds], 1.1)
+        ratio(report, what, f"release {LAST.version}", [(old[at], new[at]) for old, new in rounds], 1.0)
+
+
+def beside_many(report: Report) -> None:
+    """One item, so that the time of the command is that of the first result. Python lists its script's directory."""
+    with pool("node") as (fabric, scratch):
+        projects = {name: scratch.parent / name for name in ("none", "nested", "flat")}
+        for project in projects.values():
+            project.mkdir()
+            (project / "job.py").write_text("print(open('settings').read())")
+            (project / "settings").write_text("1")
+        for at in range(200_000):
+            (projects["nested"] / str(at // 1000)).mkdir(exist_ok=True)
+            (projects["nested"] / str(at // 1000) / str(at)).touch()
+            (projects["flat"] / str(at)).touch()
+        os.sync()
+        rounds = [
+            [mapped(fabric, project, 1, "--", "python", "job.py")[0] for project in projects.values()]
+            for _ in range(ROUNDS)
+        ]
+    for at, where in ((1, "in 200 directories"), (2, "in the script's directory")):
+        ratio(report, f"first result beside 200,000 files {where}", "none", [(row[0], row[at]) for row in rounds], 1.5)
 
 
 def main() -> None:
     report = Report("map", f"Batches on {CORES} cores, {ROUNDS} turns")
     parts = {"parallel": against_parallel, "dask": against_dask, "slow": with_slow_node, "scale": at_scale}
-    parts["release"] = against_release
+    parts |= {"release": against_release, "many": beside_many}
     for name in sys.argv[1:] or parts:
         parts[name](report)
     report.write()

@@ -1,6 +1,6 @@
 """`cloudlessctl map` on jobs that move files, and against TaskVine and HyperQueue on the same cores. Needs root.
 
-Name parts to run only those: bytes, photos, echo.
+Name parts to run only those: bytes, photos, echo, release.
 
 `bytes` has the client, three nodes and the coordinator on hosts of their own, and the coordinator's link has 20 Mb/s.
 It reads the kernel's counters of their links, so every header and heartbeat counts.
@@ -29,6 +29,7 @@ from cloudless.testing.bench import RESULTS, Report, sample
 from cloudless.testing.bench_peers import conda_program
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
+from cloudless.testing.last_release import LAST
 
 MB = 10**6
 PHOTOS = int(os.environ.get("PHOTOS", "1000"))
@@ -191,6 +192,30 @@ def photos(report: Report) -> None:
     ratio(report, what, "TaskVine", list(zip(taskvine, own, strict=True)), 1.0)
 
 
+def photos_against_release(report: Report) -> None:
+    with_packages()
+    original = photo()
+
+    def timed(programs: Path | None) -> float:
+        with pool("node", programs=programs) as (fabric, project):
+            (project / "resize.py").write_text(RESIZE)
+            (project / "requirements.txt").write_text(PILLOW)
+            for name in ("photos", "small"):
+                (project / name).mkdir()
+            for at in range(PHOTOS):
+                (project / "photos" / f"{at}.jpg").write_bytes(original + os.urandom(16))
+            mapped(fabric, project, 1, "--", "sh", "-c", ":", "resize.py")  # installs the packages
+            os.sync()
+            ctl, began = [fabric.programs / "cloudlessctl", "map", "--config", fabric.context_file], time.perf_counter()
+            subprocess.run([*ctl, "photos/*", "--merge", "--", "python", "resize.py", "{}", "small/{/}"], cwd=project, check=True)
+            took = time.perf_counter() - began
+            assert len(os.listdir(project / "small")) == PHOTOS
+        return took
+
+    rounds = [(timed(LAST.compiled_programs()), timed(None)) for _ in range(ROUNDS)]
+    ratio(report, f"{PHOTOS:,} photos", f"release {LAST.version}", rounds, 1.0)
+
+
 def echo(report: Report) -> None:
     def under_hyperqueue() -> float:
         with tempfile.TemporaryDirectory(dir="/var/tmp") as directory:
@@ -203,7 +228,7 @@ def echo(report: Report) -> None:
 
 def main() -> None:
     report = Report("map_jobs", f"Batches with files on {CORES} cores, {ROUNDS} turns")
-    parts = {"bytes": moved_bytes, "photos": photos, "echo": echo}
+    parts = {"bytes": moved_bytes, "photos": photos, "echo": echo, "release": photos_against_release}
     with tempfile.TemporaryDirectory(dir="/var/tmp") as state:
         os.environ["XDG_STATE_HOME"] = f"{state}/state"
         for name in sys.argv[1:] or parts:
