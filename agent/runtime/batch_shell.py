@@ -25,6 +25,7 @@ import sysconfig
 from pathlib import Path
 from typing import Final
 
+from cloudless.core.batch_variables import SHELL_LINE
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container
 from cloudless.host.files import opened
@@ -113,7 +114,7 @@ done
 
 def with_loop(container: Container) -> Container:
     """Returns the container with the batch loop as its program. Applies before the runtime is chosen."""
-    words = ("sh", "-c", _BEGIN + _LOOP, "cloudless-batch")
+    words = ("sh", "-c", _BEGIN + SHELL_LINE + _LOOP, "cloudless-batch")
     command, process = (words if container.image else ()), (words if container.process else ())
     return replace(container, command=command, process=process, args=(), substitution=None)
 
@@ -121,7 +122,7 @@ def with_loop(container: Container) -> Container:
 def slot_command(slot: int) -> tuple[str, ...]:
     """Returns the command that leaves a loop for the slot, which has its pipe open by then."""
     begin = f'cd "$CLOUDLESS_BATCH" || exit; exec 3<>{QUEUE}{slot} 4<>done </dev/null >/dev/null 2>&1'
-    return "sh", "-c", f"{begin}; ({_LOOP}) &", "cloudless-batch"
+    return "sh", "-c", f"{begin}; ({SHELL_LINE}{_LOOP}) &", "cloudless-batch"
 
 
 def tell_slot(directory: int, slot: int, line: str) -> bool:

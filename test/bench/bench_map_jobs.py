@@ -207,7 +207,9 @@ def photos_against_release(report: Report) -> None:
             mapped(fabric, project, 1, "--", "sh", "-c", ":", "resize.py")  # installs the packages
             os.sync()
             ctl, began = [fabric.programs / "cloudlessctl", "map", "--config", fabric.context_file], time.perf_counter()
-            subprocess.run([*ctl, "photos/*", "--merge", "--", "python", "resize.py", "{}", "small/{/}"], cwd=project, check=True)
+            subprocess.run(
+                [*ctl, "photos/*", "--merge", "--", "python", "resize.py", "{}", "small/{/}"], cwd=project, check=True
+            )
             took = time.perf_counter() - began
             assert len(os.listdir(project / "small")) == PHOTOS
         return took

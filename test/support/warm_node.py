@@ -77,7 +77,7 @@ class Node:
         async def first_process() -> int:
             return self.shell.pid
 
-        async def run(command: Sequence[str]) -> None:
+        async def run(command: Sequence[str], _: int | None) -> None:
             entering = ("nsenter", "-m", "-t", str(self.shell.pid), *command)
             await asyncio.to_thread(subprocess.run, entering, env=self._environment, process_group=self.shell.pid)
 

@@ -200,7 +200,7 @@ class Environment:
             lines.append(
                 _ENTER_VENV % {"root": root, "venv": f"{root}/{_WORLD}/venv", "maker": shlex.quote(_MAKE_VENV)}
             )
-        return [*lines, batch_variables.SHELL_LINE]
+        return lines
 
 
 def _activation(*, kept: Iterable[str]) -> str:

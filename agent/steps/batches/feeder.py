@@ -66,6 +66,10 @@ class Runner(Protocol):
     @property
     def problem(self) -> str: ...
 
+    @property
+    def takes_copies(self) -> bool:
+        """Returns whether it can run a copy of another node's item without the network."""
+
     async def open(self) -> Sequence[tuple[Task, int]]:
         """Prepares the replica, and returns the items that it has, with the slots of those that have started."""
 
@@ -465,7 +469,8 @@ class Feeder:
             if not (self._starved and has_free_slot) or self._estimates.awaits_first_cost:
                 continue
             request = pb.ExchangeItemsRequest(replica_id=self.replica_id, limit=1, wait_ms=POLL_MS)
-            if self._staging + len(self._running) < self.slots() and (typical := self._estimates.typical()):
+            is_idle = self._staging + len(self._running) < self.slots()
+            if is_idle and self.runner.takes_copies and (typical := self._estimates.typical()):
                 request.typical_ms, request.transfer_ms, request.typical_bytes = typical
             self._asked += 1
             try:

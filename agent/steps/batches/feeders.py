@@ -29,6 +29,8 @@ from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1.session_pb2 import ItemOutputOpen
 from cloudless.batch.core import batch_names, batches
 from cloudless.core.model import Assignment, ReplicaStatus
+from cloudless.core.replacing import replace
+from cloudless.core.rules import security
 from cloudless.core.spec import ResourceAmounts
 from cloudless.errors import CloudlessError, NotFound
 from cloudless.observe.replica_text import ReplicaMask
@@ -179,9 +181,16 @@ class Feeders:
             except CloudlessError as error:
                 raise OSError(error.message) from None
 
-        async def run(command: Sequence[str]) -> None:
+        async def run(command: Sequence[str], group: int | None) -> None:
             try:
-                session = await self.runtime.exec(ExecRequest(replica_id, name, command))
+                request = ExecRequest(replica_id, name, command)
+                if group is not None:
+                    user = (await self.runtime.files(replica_id, name)).uid
+                    context = security.merged(
+                        sandbox.spec.security_context, sandbox.spec.containers[0].security_context
+                    )
+                    request = replace(request, security=replace(context, run_as_user=user, run_as_group=group))
+                session = await self.runtime.exec(request)
                 try:
                     await session.wait()
                 finally:

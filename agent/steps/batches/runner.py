@@ -87,6 +87,10 @@ class ShellRunner:
     def problem(self) -> str:
         return self._problem or self.source.problem or self.store.problem or self.checkpoints.problem
 
+    @property
+    def takes_copies(self) -> bool:
+        return self._views.takes_copies
+
     async def close(self) -> None:
         await self._slots.close()
         await self._resources.aclose()
@@ -254,7 +258,7 @@ class ShellRunner:
 
     async def _collected(self, task: Task, changes: Changes, status: int | None, span: str | Exception) -> Collected:
         if isinstance(fault := self._slots.faults.get(name_of(task)), OSError):
-            return Collected(status, void=f"its view has failed: {fault}")
+            return Collected(status, void=str(fault))
         checkpoint = unsaved = ""
         if status != 0 and not task.speculative:
             checkpoint, unsaved = await self.save_checkpoint(task), self._checkpoint(task).problem

@@ -14,7 +14,7 @@ from cloudless.agent.steps.artifacts import blocking
 from cloudless.agent.steps.batches.directory import Directory, Recovered
 from cloudless.agent.steps.batches.feeder import Task
 from cloudless.agent.steps.batches.script import name_of
-from cloudless.agent.steps.batches.views.base import TRACE, Views
+from cloudless.agent.steps.batches.views.base import COPIES, TRACE, Views
 from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.errors import InvalidArgument
 
@@ -28,6 +28,10 @@ class _Started:
     given: Collection[str] = ()
     is_stopped: bool = False
     has_ended: bool = False
+
+
+def _view_of(task: Task, slot: int) -> int:
+    return slot + COPIES if task.speculative else slot
 
 
 class Slots:
@@ -57,8 +61,9 @@ class Slots:
         """Takes over the items of an earlier agent. Returns them with their slots, first those that are still there."""
         self._views = views
         started = sorted((item for item in found if item.slot), key=lambda item: (not item.has_ended, item.started_ns))
-        last = {item.slot: item.task for item in started}
-        for task, slot, has_ended, _ in started:
+        last = {_view_of(item.task, item.slot): item.task for item in started}
+        for task, number, has_ended, _ in started:
+            slot = _view_of(task, number)
             is_inside = last[slot] is task and not (views.directory / name_of(task) / TRACE).exists()
             self._started[name_of(task)] = _Started(task, slot if is_inside else 0)
             self._unread += f"{name_of(task)}\n".encode() if has_ended else b""
@@ -75,6 +80,7 @@ class Slots:
         return started.slot if (started := self._started.get(name_of(task))) else 0
 
     def start(self, task: Task, slot: int, given: Collection[str]) -> None:
+        slot = _view_of(task, slot)
         started = self._started[name_of(task)] = _Started(task, slot, given)
         if not self._turns[slot].locked() and self._views.is_ready(slot, given):
             self._begin(started)
@@ -90,7 +96,7 @@ class Slots:
                     try:
                         is_over = await work
                     except (OSError, InvalidArgument) as error:
-                        log.warning("batch.view_failed", item=name_of(started.task), cause=str(error))
+                        log.info("batch.view_failed", item=name_of(started.task), cause=str(error))
                         self.faults[name_of(started.task)], is_over = error, True
             if is_over:
                 self._end(started)
@@ -108,7 +114,7 @@ class Slots:
         return False
 
     def _begin(self, started: _Started) -> None:
-        if not self._views.start(started.slot, line := f"start {name_of(started.task)} {started.slot}\n"):
+        if not self._views.start(started.slot, line := f"start {name_of(started.task)} {started.slot % COPIES}\n"):
             if self._views.is_mounted:
                 self.faults[name_of(started.task)] = OSError("the shell of its slot has ended")
                 self.stop(started.task)

@@ -150,7 +150,7 @@ class Runner:
     """Implements `feeder.Runner`."""
 
     problem = ""
-    ahead_max = 4000  # as for a project without files
+    takes_copies = True
 
     def __init__(self, device: Device) -> None:
         self._device, self._entries, self.rng = device, device.entries, device.rng

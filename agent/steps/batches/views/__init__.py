@@ -4,6 +4,7 @@ base       what both kinds of view offer, and the trace of an item
 source     asks the client about files, and stores their contents
 mounted    views at the user's own paths, in which an open waits for the content
 mounts     the system calls for those
+offline    keeps the copies of slow items from the network
 server     the file system behind those, in a process of its own
 stand_ins  views on all other nodes, in which an item starts again once a file that it opened has come
 """

@@ -16,6 +16,7 @@ from cloudless.agent.steps.shared_files import entered, regular
 from cloudless.batch.core.facts import Refusal
 
 WORK, TRACE = "work", "trace"
+COPIES: Final = 10_000  # is added to the number of a slot for the view in which it runs copies of slow items
 DELETED: Final = "-"
 _REFUSED: Final = "!"
 _TRACE_BYTES_MAX: Final = 256 * 2**20
@@ -26,6 +27,7 @@ class Views(Protocol):
 
     directory: Path
     is_mounted: bool  # at the user's own paths
+    takes_copies: bool
 
     def path_of(self, slot: int) -> tuple[str, ...]:
         """Returns where the item in the slot writes, below `directory`."""

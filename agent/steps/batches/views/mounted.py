@@ -16,8 +16,9 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from cloudless.agent.runtime import batch_shell
-from cloudless.agent.steps.batches.views import mounts, server
-from cloudless.agent.steps.batches.views.base import TRACE, WORK, refused
+from cloudless.agent.steps.artifacts import blocking
+from cloudless.agent.steps.batches.views import mounts, offline, server
+from cloudless.agent.steps.batches.views.base import COPIES, TRACE, WORK, refused
 from cloudless.agent.steps.batches.views.source import Refused, Source
 from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.aio.waiting import run_to_completion
@@ -30,11 +31,11 @@ _DIRECTORY: Final = os.O_RDONLY | os.O_DIRECTORY
 
 
 class Container(NamedTuple):
-    """Reaches the container. `first_process` returns its id on the node, and `run` runs a command there to its end.
-    Both raise OSError. `step` is the batch's directory, which it sees at `seen_at`."""
+    """Reaches the container. `first_process` returns its id on the node, and `run` runs a command there to its end,
+    in another group unless that is None. Both raise OSError. It sees the batch's directory `step` at `seen_at`."""
 
     first_process: Callable[[], Awaitable[int]]
-    run: Callable[[Sequence[str]], Awaitable[None]]
+    run: Callable[[Sequence[str], int | None], Awaitable[None]]
     step: Path
     seen_at: str
 
@@ -42,7 +43,7 @@ class Container(NamedTuple):
 class MountedViews:
     """Implements `Views`. `open` raises OSError on a node that cannot mount them."""
 
-    is_mounted = True
+    is_mounted = takes_copies = True
 
     def __init__(self, directory: Path, source: Source, layout: Layout, container: Container) -> None:
         self.directory, self._source, self._layout, self._container = directory, source, layout, container
@@ -156,13 +157,22 @@ class MountedViews:
         self._clean.add(slot)
 
     async def _start_loop(self, slot: int, mounted: mounts.Mounts) -> None:
+        if slot > COPIES:
+            await self._for_copies(offline.cut_off)
         batch_shell.make_slot_pipe(self._step, slot)
         try:
             device = await self._in_thread(mounted.stack_root, slot)
-            await self._container.run(batch_shell.slot_command(slot))
+            await self._container.run(batch_shell.slot_command(slot), offline.GROUP if slot > COPIES else None)
         finally:
             await self._in_thread(mounted.move_root, slot, f"{self._container.seen_at}/roots/{slot}")
         self._note_root(slot, device)
+
+    async def _for_copies(self, function: Callable[[int], None]) -> None:
+        try:
+            await blocking(function, self._process)
+        except OSError:
+            self.takes_copies = False
+            raise
 
     def _renew(self, slot: int) -> None:
         """Gives the slot an overlay with nothing written, but for the models that its last item has downloaded."""
@@ -180,7 +190,8 @@ class MountedViews:
     def is_untouched(self, slot: int) -> bool:
         """A change begins with a lookup, which is logged, or concerns only a directory, which is copied up."""
         place = f"{self.directory}/{slot}"
-        return slot in self._clean and not os.path.exists(f"{place}/log") and not os.listdir(f"{place}/upper")
+        is_clean = slot in self._clean and slot < COPIES
+        return is_clean and not os.path.exists(f"{place}/log") and not os.listdir(f"{place}/upper")
 
     async def leave(self, slot: int, item: str, given: Collection[str]) -> bool:
         self._clean.discard(slot)
@@ -190,6 +201,8 @@ class MountedViews:
         with contextlib.suppress(OSError):  # `enter` tries again
             await self._in_thread(self._renew, slot)
             self._clean.add(slot)
+        if slot > COPIES:
+            await self._for_copies(offline.check_unused)
         return True
 
     def _take_work(self, slot: int, item: str) -> None:

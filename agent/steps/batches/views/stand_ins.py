@@ -35,7 +35,7 @@ class StandInViews:
     """Implements `Views`. `directory` is the batch's, and `shared` has the files that all items get. `stop` ends the
     item in a slot."""
 
-    is_mounted = False
+    is_mounted = takes_copies = False  # nothing would keep a copy from the network
 
     def __init__(
         self, directory: Path, source: Source, each: BatchCommand, shared: Collection[str], stop: Callable[[int], None]
