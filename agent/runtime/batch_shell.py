@@ -35,6 +35,7 @@ QUEUE: Final = "queue"
 DONE: Final = "done"
 USER: Final = "user"  # an empty file of the loop, whose owner is the user that items run as
 VIEW: Final = "view"  # with the number of a slot, the directory of its stand-ins
+LOOKUPS: Final = "lookups"  # a pipe with the paths that items look up, if the runtime can tell
 STRAYS: Final = "strays"
 INTERRUPTED: Final = "interrupted"  # the status of an item that ran when the container ended
 
@@ -63,7 +64,8 @@ list_strays() {
     if [ -n "$place" ] && [ "$item/status" -nt "$place" ]; then continue; fi
     for left in "$place"/*; do
       case "$left" in /dev | /etc | /proc | /run | /sys | /tmp | /var | "$HOME") continue ;; esac
-      case "${left##*/}" in i[0-9]*-*-* | view[0-9]* | queue* | done | spares | cache | user | cloudless) continue; esac
+      case "${left##*/}" in i[0-9]*-*-* | view[0-9]* | queue* | done | spares | cache | user) continue ;; esac
+      case "${left##*/}" in cloudless | lookups | world | bin | packages | programs) continue ;; esac
       case "$present" in
       *" $left "*) [ "$left" -nt "$item/status" ] ;;
       *) [ -O "$left" ] && [ ! "$left" -ot "$item/status" ] ;;
@@ -171,6 +173,13 @@ def _make_pipe(directory: int, name: str) -> None:
         os.fchmod(pipe, 0o666)  # the container may run as any user
     finally:
         os.close(pipe)
+
+
+def own_paths(seen_at: str) -> list[str]:
+    """Returns how those paths begin that are the node's in any view: the system's, Python's and the batch's own."""
+    names = ("packages", "programs", "world", "cache", "bin", *(f"i{digit}" for digit in range(10)))
+    system = ("/proc", "/dev", "/sys", "/usr", "/etc", "/lib", "/bin", sys.base_prefix)
+    return [*(f"{seen_at}/{name}" for name in names), *(f"{path}/" for path in system)]
 
 
 def interpreter() -> str:

@@ -18,6 +18,7 @@ from cloudless.batch.driver import Driver
 from cloudless.batch.files import named, paths, trees, view
 from cloudless.batch.files.access import SCRIPT_BYTES_MAX, variables_in
 from cloudless.batch.files.answers import Answers
+from cloudless.batch.files.contents import Catalogue
 from cloudless.batch.files.project import Project
 from cloudless.batch.inbox import Inbox
 from cloudless.batch.items.inputs import Given, Input, inputs_of, relative_path
@@ -29,8 +30,7 @@ from cloudless.batch.outputs.merge_journal import ABSENT, MergeJournal
 from cloudless.batch.outputs.results import Results
 from cloudless.batch.planning import Planner, digest
 from cloudless.batch.remote import Remote
-from cloudless.batch.software import packages
-from cloudless.batch.transfer.contents import Catalogue
+from cloudless.batch.software import calls, packages
 from cloudless.batch.transfer.supply import Supply
 from cloudless.core.batch import BATCH_LABEL
 from cloudless.core.nodes.own_machines import OWN_SELECTOR
@@ -225,10 +225,18 @@ def _within_view(item: Input, project: Project, options: MapOptions) -> Input:
 
 
 def _variables_read(words: Sequence[str], files: Iterable[str], options: MapOptions) -> list[str]:
-    """Returns the user's exported variables that the command or one of its small files names."""
+    """Returns the user's exported variables that the command, one of its small files or its programs may read."""
     scripts = (Path(path).read_bytes() for path in files if os.path.getsize(path) <= SCRIPT_BYTES_MAX)
     texts = (script.decode(errors="replace") for script in scripts if b"\0" not in script)
-    return variables_in("\n".join((*words, *texts)), world.withheld_names(options))
+    withheld = world.withheld_names(options)
+    # A program names its own after itself, such as SOX_OPTS.
+    prefixes = tuple(f"{call.name.upper()}_" for call in calls.of_command(words))
+    return sorted(
+        {
+            *variables_in("\n".join((*words, *texts)), withheld),
+            *(name for name in withheld if name.startswith(prefixes)),
+        }
+    )
 
 
 def _with_nodes_for(variables: Sequence[str], options: MapOptions, *, has_own: bool) -> MapOptions:

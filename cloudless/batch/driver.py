@@ -16,7 +16,7 @@ from cloudless.batch.files import paths
 from cloudless.batch.model import COLLECTING, MapOptions, MapSummary, Observer
 from cloudless.batch.nodes import NodeWatch
 from cloudless.batch.outputs import merge
-from cloudless.batch.outputs.collection import CHANGED, Collector
+from cloudless.batch.outputs.collection import CHANGED, HELD, Collector
 from cloudless.batch.remote import Remote
 from cloudless.batch.transfer.supply import Supply
 from cloudless.errors import CloudlessError, FailedPrecondition, ResourceExhausted
@@ -67,6 +67,7 @@ class Driver:
         self._known = set(known)
         self._todo: deque[str] = deque()
         self._next_round: list[str] = []  # items that run again when all others have ended, and see their results
+        self._held: list[runs.Outcome] = []  # results that are taken again after that
         self._has_had_round: set[str] = set()
         self._programs: dict[str, bool] = {}  # that items have lacked, and whether they could be added
         self._pages: list[runs.Page] = []
@@ -165,7 +166,7 @@ class Driver:
         while self._open and not (self._options.detach and not self._todo) and not self._has_halted():
             started_s = time.monotonic()
             self._supply.answers.access.ask_user(self._observer.confirm)
-            if self._next_round and len(self._next_round) == len(self._open):
+            if len(self._next_round) + len(self._held) == len(self._open):
                 self._begin_round()
             has_submitted = self._submit()
             if not (has_submitted and self._todo) or time.monotonic() - self._polled_s > self._period_s():
@@ -191,7 +192,13 @@ class Driver:
         self.hand_over()
 
     def _begin_round(self) -> None:
-        self._collector.renew()
+        """Runs the items that must see the results of all others, and then takes the results that have waited."""
+        if not self._next_round:
+            self._has_had_round.update(outcome.key for outcome in self._held)
+            held, self._held = self._held, []
+            self._take(held)
+            return
+        self._supply.answers.project.renew()
         self._submitter.forget()
         self._todo.extend(self._next_round)
         self._next_round = []
@@ -312,7 +319,14 @@ class Driver:
             if outcome.code == batches.INPUT_MISSING and (path := self._supply.catalogue.changed(item.digests)):
                 what = f"{paths.shown(path)} changed before a node had it; repeat the command"
                 self._collector.failed(item, runs.Outcome(outcome.key, batches.Output(), outcome.code, what))
-            elif outcome.code in (merge.SAME, CHANGED) and may_repeat and outcome.key not in self._has_had_round:
+            elif outcome.code == HELD:
+                self._open[outcome.key] = item
+                self._held.append(outcome._replace(code="", message=""))
+            elif (
+                outcome.code in (merge.SAME, merge.LISTED, CHANGED)
+                and may_repeat
+                and outcome.key not in self._has_had_round
+            ):
                 self._has_had_round.add(outcome.key)
                 self._open[outcome.key] = item
                 self._next_round.append(outcome.key)

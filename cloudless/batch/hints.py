@@ -19,6 +19,7 @@ _BY_CODE: Final = {
     merge.CONFLICT: "items do not see each other's files; "
     "the same command runs the failed ones on what is here now, and -N gives one item several inputs",
     merge.SAME: "instead of appending to one file, print, and collect with -k",
+    merge.LISTED: "items do not see each other's files; -N gives one item all inputs, in their order",
     merge.UNSEEN: "move your file away, or show it to items with --include",
     merge.OUTSIDE: "if the command may write there, name the directory with --include",
     batch_files.FILE_NOT_SENT: "--exclude hides a file from items, and `cloudlessctl node own` makes a node your own",

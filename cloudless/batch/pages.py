@@ -15,10 +15,10 @@ from cloudless.batch.core import batches
 from cloudless.batch.core.artifacts import Span
 from cloudless.batch.core.facts import Facts
 from cloudless.batch.files import paths
+from cloudless.batch.files.contents import Content, Extent
 from cloudless.batch.files.named import NOTHING, Named
 from cloudless.batch.items.inputs import Block, Input
 from cloudless.batch.remote import Remote
-from cloudless.batch.transfer.contents import Content, Extent
 from cloudless.batch.transfer.supply import Supply
 from cloudless.errors import InvalidArgument, ResourceExhausted
 

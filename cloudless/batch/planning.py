@@ -12,13 +12,13 @@ import msgspec
 
 from cloudless.batch import pages
 from cloudless.batch.files import paths
+from cloudless.batch.files.contents import Content
 from cloudless.batch.files.named import Named
 from cloudless.batch.files.project import Project
 from cloudless.batch.items.inputs import Input
 from cloudless.batch.model import MapOptions, Observer
 from cloudless.batch.outputs.merge_journal import MergeJournal
 from cloudless.batch.outputs.results import Results
-from cloudless.batch.transfer.contents import Content
 from cloudless.errors import FailedPrecondition
 from cloudless.wording import counted
 

@@ -14,10 +14,11 @@ import stat
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from types import ModuleType
 from typing import Any, Final, NamedTuple
 
+from cloudless.batch.core.facts import Entry
 from cloudless.dask import pieces
 from cloudless.dask.pieces import Piece
 
@@ -32,6 +33,7 @@ class _Change(NamedTuple):
     key: object = None  # of the task
     module: str = ""  # to reload
     size_bytes: int = 0
+    is_removed: bool = False  # from the views, which have an earlier content and do not get this one
 
 
 class CallerFiles:
@@ -54,6 +56,7 @@ class CallerFiles:
         self._specs: dict[str, object] = {}  # by a module's file; a reload replaces its spec
         self._number = self._announced = self._shared_bytes = 0
         self._has_warned = False
+        self.sent: Callable[[], Mapping[str, Entry]] = dict  # as in `Project`
         self.workers: set[str] = set()  # that have run a task, and whose last files have not arrived
         self._withheld: list[str] = []  # that the user was not yet warned of
         self._seen: dict[str, int] = {}  # by worker: the last change that it has
@@ -87,13 +90,15 @@ class CallerFiles:
 
     def _record(self, path: str, writer: str = "", key: object = None, module: str = "") -> None:
         self._stamps[path] = stamp = pieces.stamp_of(self._full(path))
-        self._shared_bytes -= self._changes.pop(path, _Change(0)).size_bytes
+        before = self._changes.pop(path, _Change(math.inf))
+        self._shared_bytes -= before.size_bytes
         self._number, size_bytes = self._number + 1, stamp[0] if stamp else 0
         if module or (self._shares_data and self._shared_bytes + size_bytes <= SHARED_BYTES_MAX):
             self._changes[path] = _Change(self._number, writer, key, module, size_bytes)
             self._shared_bytes += size_bytes
         else:
-            self._changes[path] = _Change(math.inf, writer, key)
+            is_stale = before.number < math.inf or self._full(path) in self.sent()
+            self._changes[path] = _Change(self._number if is_stale else math.inf, writer, key, is_removed=is_stale)
             self._withheld.append(path)
 
     def _note_reloads(self) -> None:
@@ -124,8 +129,18 @@ class CallerFiles:
                     if path not in self._specs and self._stamps.get(path, ()) != pieces.stamp_of(self._full(path)):
                         self._record(path)
                 self._compared[directory] = list(entries)
+            self._compare_sent()
             latest = itertools.islice(reversed(self._changes.items()), self._number - before)
             return any(change.module or path.endswith(".py") for path, change in latest)
+
+    def _compare_sent(self) -> None:
+        """Records the changes to files that workers have read, wherever they are."""
+        for full, entry in self.sent().items():
+            with contextlib.suppress(ValueError):  # it is on another drive
+                path = os.path.relpath(full, self._root).replace(os.sep, "/")
+                known = self._stamps.get(path, (entry.size, entry.mtime_ns))
+                if path not in self._specs and pieces.stamp_of(full)[:2] != known[:2]:
+                    self._record(path)
 
     def _is_new(self, directory: str) -> bool:
         return directory in self._changes or directory not in self._stamps
@@ -135,8 +150,8 @@ class CallerFiles:
         with self._lock:
             if self._withheld:
                 cause = f"over {SHARED_BYTES_MAX // 2**20} MiB have changed" if self._shares_data else "nodes are lent"
-                what = f"tasks may see an earlier state of {self._withheld[0]}, because {cause}"
-                self._note(f"warning: {what}; a new cluster sees the current one")
+                what = f"tasks may not find {self._withheld[0]}, because {cause}"
+                self._note(f"warning: {what}; a new cluster has it")
                 self._withheld.clear()
             has_news, self._announced = self._announced < self._number, self._number
             return has_news
@@ -152,7 +167,8 @@ class CallerFiles:
                 for path, change in self._changes.items()
                 if seen < change.number < math.inf and change.writer != worker
             }
-            self._sending[worker] = self._number, pieces.batches_of(self._root, news)
+            removed = {path for path, change in news.items() if change.is_removed}
+            self._sending[worker] = self._number, pieces.batches_of(self._root, news, removed)
             directories = [path for path in news if self._stamps[path] == pieces.DIRECTORY]
             directories += self._watched if is_first_task else []
             return list(map(os.fsencode, directories)), [change.module for change in news.values() if change.module]
@@ -191,7 +207,7 @@ class CallerFiles:
             return True
         change = self._changes.get(path, _Change(0))
         is_own = change.writer == worker or (key is not None and change.key == key)
-        return not is_own and change.number > self._seen.get(worker, 0)
+        return not is_own and (change.is_removed or change.number > self._seen.get(worker, 0))
 
     def put_rest(self, worker: str, files: dict[str, str], *, has_failed: bool) -> None:
         """Takes the files of a worker that has ended, by their paths, each from a local file or deleted if that is

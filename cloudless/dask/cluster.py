@@ -21,10 +21,10 @@ from distributed.utils import NoOpAwaitable, silence_logging_cmgr
 
 from cloudless.api.v1 import control_pb2
 from cloudless.batch.core.batch_names import DASK_PREFIX
+from cloudless.batch.files.contents import Catalogue
 from cloudless.batch.files.view import Visibility
 from cloudless.batch.model import MapOptions
 from cloudless.batch.remote import Remote
-from cloudless.batch.transfer.contents import Catalogue
 from cloudless.batch.transfer.supply import Supply
 from cloudless.client import Client
 from cloudless.dask import caches, cleanup, comms, deployment, project, requirements
@@ -184,6 +184,7 @@ class Cluster(DaskCluster):
                 has_own=has_own,
                 note=self._note,
             )
+            self._files.sent = self._supply.answers.project.sent
             self._pool.run(self._stop, self._ready)
             self._pool.finish()
         except Exception as error:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import Final, NamedTuple
 
 BATCH_BYTES: Final = 4 * 2**20
@@ -52,13 +52,13 @@ def pieces_of(path: str, source: str) -> Iterator[Piece]:
                 offset += len(data)
 
 
-def batches_of(root: str, paths: Iterable[str]) -> Iterator[list[tuple[object, ...]]]:
+def batches_of(root: str, paths: Iterable[str], removed: Collection[str] = ()) -> Iterator[list[tuple[object, ...]]]:
     """Yields messages with the paths' pieces. Deletions come first, and those of directories after their entries."""
-    present = {path: os.path.lexists(os.path.join(root, path)) for path in paths}
+    present = {path: path not in removed and os.path.lexists(os.path.join(root, path)) for path in paths}
     deleted = sorted((path for path in present if not present[path]), reverse=True)
     batch, size_bytes = list[tuple[object, ...]](), 0
     for path in (*deleted, *sorted(filter(present.get, present))):
-        for piece in pieces_of(path, os.path.join(root, path)):
+        for piece in pieces_of(path, os.path.join(root, path) if present[path] else ""):
             batch.append(tuple(piece))
             if (size_bytes := size_bytes + len(piece.data) + _PIECE_BYTES) >= BATCH_BYTES:
                 yield batch

@@ -9,6 +9,7 @@ import json
 import os
 import re
 import signal
+import socket
 import subprocess
 import zipfile
 from collections import Counter
@@ -20,6 +21,7 @@ from cloudless.api.v1.control_pb2 import UpdateNodeRequest, UpdateNodeResponse
 from cloudless.client import AsyncClient, Client, MapOptions
 from cloudless.dev.image import build_image
 from cloudless.dev.processes import with_arguments
+from cloudless.discovery.source import multicast_source
 from cloudless.errors import FailedPrecondition
 from cloudless.testing.fabric import BOX
 from cloudless.testing.waiting import until
@@ -126,7 +128,7 @@ def test_items_have_private_views_and_their_files_land_where_they_wrote_them(poo
 
 
 def test_a_file_that_an_item_writes_to_tmp_comes_back_or_the_item_is_not_done(pool):
-    Path("job.sh").write_text(f"echo $1 >/tmp/{Path.cwd().name}-$1")
+    Path("job.sh").write_text(f"cd /tmp; echo $1 >{Path.cwd().name}-$1")
     made = Path(f"/tmp/{Path.cwd().name}-a")
     _, said = pool.map("--merge", "-l", "node=phone", *RUNTIMES[3][1], "--", "sh", "job.sh", stdin="a", status=1)
     assert f"it wrote {made} on its node, which cannot bring that back" in said
@@ -177,6 +179,56 @@ def test_a_detached_batch_has_what_its_first_items_have_opened_and_waits_for_mor
     until(lambda: "is away" in pool.fabric.ctl("describe", run).stdout, timeout_s=60)
     pool.map(*command, stdin="late")
     assert finished() == [["12"]]
+
+
+@pytest.mark.parametrize("uses_network", [False, True])
+def test_a_slow_item_is_copied_but_a_server_hears_from_it_once(pool, uses_network):
+    """The item is slow on the node that gets it first, which the other one knows from an item of its own."""
+    Path("job.py").write_text(
+        "import os, socket, sys, time\n"
+        "is_slow = sys.argv[1] == 'slow'\n"
+        "if is_slow and sys.argv[2]:\n"
+        "    try: socket.create_connection((sys.argv[2], int(sys.argv[3])), 5).close()\n"
+        "    except OSError: print('unheard')\n"
+        "time.sleep(0.2 if not is_slow or os.getgid() == 65533 else 8)\n"
+        "if is_slow: print('copy' if os.getgid() == 65533 else 'first')\n"
+    )
+    with socket.create_server((multicast_source(), 0)) as server:
+        host, port = server.getsockname()
+        command = ("-j", "1", "--", "python", "job.py", "{}", host * uses_network, str(port))
+        out, _ = pool.map(*command, stdin="slow\n" + "".join(f"{each}\n" for each in range(12)))
+        server.setblocking(False)
+        heard = 0
+        with contextlib.suppress(BlockingIOError):
+            while server.accept()[0].close() is None:
+                heard += 1
+    assert (out, heard) == (("first\n", 1) if uses_network else ("copy\n", 0))
+
+
+def test_a_process_finds_the_paths_that_a_script_computes_or_leaves_the_item_to_other_nodes(pool, tmp_path):
+    for name in ("project", "beside"):
+        Path(name).mkdir()
+    Path("beside/rate").write_text("7")
+    Path("project/job.py").write_text(
+        "import os, pathlib, sys\n"
+        "top = pathlib.Path(os.environ['TOP']) if sys.argv[1] == 'absolute' else pathlib.Path.cwd().parent\n"
+        "print((top / 'beside/rate').read_text() if (top / 'beside/rate').exists() else 'default')\n"
+    )
+    options = {"cwd": "project", "env": {"TOP": str(tmp_path)}, "stdin": "relative\nabsolute\n"}
+    out, said = pool.map("-j", "1", "-l", "node=phone", "--", "python", "job.py", status=1, **options)
+    assert (out, f"it looked for {tmp_path}/beside/rate" in said) == ("7\n", True), said
+    assert pool.map("--", "python", "job.py", **options)[0] == "7\n7\n"
+
+
+@pytest.mark.parametrize("node", ["server", "phone"])
+def test_items_may_list_a_directory_that_others_write_to_unless_that_changes_what_they_do(pool, node):
+    for name in "abc":
+        Path(f"{name}.in").touch()
+    command = ("*.in", "--merge", "-l", f"node={node}", "--")
+    pool.map(*command, "ls *.in | wc -l >{.}.count")
+    assert [Path(f"{name}.count").read_text() for name in "abc"] == ["3\n"] * 3
+    said = pool.map(*command, "cp {} $(ls | grep -c copy)-{/.}.copy", status=1)[1]
+    assert ("items list ./" in said, len(list(Path().glob("*.copy")))) == (True, 1), said
 
 
 def test_a_merge_treats_links_as_a_local_loop_does(pool):

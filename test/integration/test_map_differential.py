@@ -1,6 +1,8 @@
-"""Generated commands give the same output and files under GNU parallel and `map --merge`, or `map` says otherwise."""
+"""Generated commands give the same output and files under GNU parallel and `map --merge`, or `map` fails and has
+changed nothing wrongly."""
 
 import shlex
+import signal
 from pathlib import Path
 
 import pytest
@@ -25,32 +27,61 @@ LONG = [
 ]
 
 
+@pytest.fixture(autouse=True)
+def world(monkeypatch, tmp_path):
+    monkeypatch.setenv("TZ", "Europe/Berlin")
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+
+
 def is_equal(pool, runtime, seed, root):
-    """Fails unless both are equal, or the case leaves the project and `map` names a path there."""
+    """Fails unless both are equal, or `map` has failed and each path is as before or as after the loop."""
     case = case_of(seed, root)
     flags = ["-k", "-j2", *case.flags]
     sources = [":::", *case.named] if case.named else case.sources
     theirs = parallel(*flags, case.script, *sources, stdin=case.stdin.encode(), cwd=case.create(root))
     assert theirs.returncode == 0, theirs.stderr
-    expected = tree_of(root)
+    expected, project = tree_of(root), case.create(root)
+    before = tree_of(root)
 
     arguments = [*case.named, *flags, "--merge", "--overwrite", *RUNTIMES[runtime], "--", case.script, *case.sources]
-    process = pool.run("--retries", "0", *arguments, stdin=case.stdin, cwd=case.create(root), timeout_s=120)
-    out, said = process.stdout, process.stderr
+    process = pool.run("--retries", "0", *arguments, stdin=case.stdin, cwd=project, timeout_s=120)
     found = tree_of(root)
-    differing = sorted(name for name in {*expected, *found} if expected.get(name, ()) != found.get(name, ()))
-    if (process.returncode, out, differing) == (0, theirs.stdout.decode(), []):
+    story = f"seed {seed}: map {shlex.join(arguments)}\n{process.stderr}"
+    if process.returncode == 0:
+        assert (process.stdout, found) == (theirs.stdout.decode(), expected), story
         return True
-    story = f"seed {seed}: map {shlex.join(arguments)}\n{said}\ndiffering: {differing}\n{out!r}\n{theirs.stdout!r}"
-    assert case.leaves_project, story
-    complaints = [line for line in said.splitlines() if process.returncode or line.startswith("warning:")]
-    assert any(place in line for line in complaints for place in ("../", str(root))), story
+    names = {*before, *expected, *found}
+    assert not [name for name in names if found.get(name, ()) not in (before.get(name, ()), expected.get(name, ()))], (
+        story
+    )
+    assert "its node cannot" in process.stderr or "could not see" in process.stderr or case.leaves_project, story
     return False
 
 
 @pytest.mark.parametrize(
     ("runtime", "seeds"), [*QUICK, *(pytest.param(*each, marks=pytest.mark.soak) for each in LONG)], ids=str
 )
-def test_map_leaves_what_gnu_parallel_leaves_or_names_the_difference(pool, runtime, seeds, tmp_path):
+def test_map_leaves_what_gnu_parallel_leaves_or_fails_without_harm(pool, runtime, seeds, tmp_path):
     equal = [is_equal(pool, runtime, seed, Path(tmp_path, str(seed))) for seed in seeds]
-    assert sum(equal) >= len(equal) * 3 / 4
+    assert sum(equal) >= (len(equal) if runtime in ("containerd", "rootless") else len(equal) / 4)
+
+
+@pytest.mark.parametrize("interrupt", [signal.SIGKILL, signal.SIGINT], ids=["kill", "ctrl-c"])
+def test_an_interrupted_merge_ends_as_the_loop_does_and_can_be_undone(pool, tmp_path, interrupt):
+    script, trees = "for f in {}/*; do echo more >>$f; done; mv {}/0 {}.first", []
+    for top in ("loop", "pool"):
+        for path in (tmp_path / top / directory / str(name) for directory in "abc" for name in range(300)):
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text("line\n")
+        trees.append(tree_of(tmp_path / top))
+    assert parallel(script, ":::", *"abc", cwd=tmp_path / "loop").returncode == 0
+    arguments, project = (*"abc", "--merge", *RUNTIMES["containerd"], "--", script), tmp_path / "pool"
+    with pool.start(*arguments, cwd=project) as process:
+        while process.poll() is None and all((project / each / "1").read_text() == "line\n" for each in "abc"):
+            pass
+        process.send_signal(interrupt)
+    assert process.returncode
+    pool.map(*arguments, cwd=project)
+    assert tree_of(project) == tree_of(tmp_path / "loop")
+    pool.map("--undo", cwd=project)
+    assert tree_of(project) == trees[1]

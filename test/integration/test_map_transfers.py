@@ -264,7 +264,10 @@ def test_keep_skips_no_records_of_a_block_that_has_grown(pool):
     said = pool.map(*command, "--keep", "--", "paste -sd,", status=FailedPrecondition.exit_code)[1]
     assert "block 2 has other records" in said
     Path("n").write_text("1\n2\n")
-    assert "block-0000002 and later results are old" in pool.map(*command, "--", "paste -sd,")[1]
+    said = pool.map(*command, "--", "paste -sd,", status=FailedPrecondition.exit_code)[1]
+    assert "block-0000002 and later results are old" in said
+    assert pool.map(*command, "--overwrite", "--", "paste -sd,")[0] == "1,2\n"
+    assert not Path("out/block-0000002").exists()
 
 
 def test_results_are_outdated_when_an_included_list_changes(pool):

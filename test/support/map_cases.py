@@ -1,6 +1,6 @@
 """Generates projects, and commands that change their files, to run under both GNU parallel and `cloudlessctl map`.
 
-The items of a case touch different files, so the order in which they run cannot matter.
+The items of a case change different files, and look only at those that none changes, so their order cannot matter.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 _NAMES = ("a.txt", "b c.txt", "in/d.dat", "in/deep/e.tar.old", "in/it's.txt", "é.txt", "$(f).txt", "g")
+_DATE_S = 1_782_860_400  # in Berlin, a day later than in UTC
 # FILE stands for an item's input, and OWN for text that no other item has.
 _READING = (
     "wc -c < FILE",
@@ -25,6 +26,16 @@ _READING = (
     "cp FILE OWN.tmp; mv OWN.tmp out/OWN.moved",
     "echo same > out/common",
     "if [ -x FILE ]; then echo runs; else echo plain; fi",
+)
+_LOOKING = (
+    "for f in .hidden settings.ini absent deep/er/f; do if [ -e $f ]; then echo has $f; fi; done",
+    "ls -A deep deep/er; find deep -type f | wc -l",
+    "cat .hid$(echo den) deep/*/f",
+    "date -r deep/er/f '+%F %H:%M'; stat -c '%s %Y' .hidden",
+    "cp -p settings.ini OWN.dated; date -r OWN.dated +%F",
+    "realpath settings.ini",
+    "realpath deep > OWN.where",
+    "sh look.sh",
 )
 _CHANGING = (
     "echo more >> FILE",
@@ -67,6 +78,7 @@ class Case(NamedTuple):
             (path := root / name).parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text)
             path.chmod(mode)
+            os.utime(path, (_DATE_S, _DATE_S))
         return root / "project"
 
 
@@ -78,10 +90,12 @@ def case_of(seed: int, root: Path) -> Case:
         f"project/{name}": (f"line of {name}\n" * chance.randint(1, 3), chance.choice((0o644, 0o755))) for name in names
     }
     files |= {name: (f"{name}\n", 0o644) for name in ("project/settings.ini", "beside/known.txt", "beside/old.txt")}
+    files |= {f"project/{name}": (f"{name}\n", 0o644) for name in (".hidden", "deep/er/f")}
+    files["project/look.sh"] = (f"if [ -e {root}/beside/known.txt ]; then echo known; fi\n", 0o644)
     if leaves and chance.random() < 0.5:
         files["beside/far.txt"] = ("line from afar\n", 0o644)
         names[0] = chance.choice(("../beside/far.txt", f"{root}/beside/far.txt"))
-    steps = [*chance.sample(_READING, 3), *chance.sample(_OUTSIDE, leaves)]
+    steps = [*chance.sample(_READING, 3), *chance.sample(_LOOKING, 2), *chance.sample(_OUTSIDE, leaves)]
     if form != "product":  # there, several items have one file
         steps += [chance.choice(_CHANGING), chance.choice(_REMOVING)]
 

@@ -33,7 +33,7 @@ from cloudless.api.v1 import batch_pb2 as pb
 from cloudless.batch.core.artifacts import Packer, Span
 from cloudless.batch.files import named, view
 from cloudless.batch.files.answers import Answers
-from cloudless.batch.transfer.contents import Catalogue, Content
+from cloudless.batch.files.contents import Catalogue, Content
 from cloudless.core.spec import BatchCommand, Container
 from cloudless.testing.waiting import eventually
 

@@ -7,6 +7,7 @@ The launch record selects what it does:
     tmp        the directory for tmpfile(3), which ignores TMPDIR
     sockets    directories below which the program may connect to Unix sockets; all others are refused
     loopback   `ADDRESS:BELOW:OFFSET`: listeners move to this address, and ports below BELOW rise by OFFSET
+    lookups    a pipe that gets each path that the program looks up, unless it begins as one in `unreported`
 
 Arguments are copied once, and the broker acts on its copy, because another thread may change the program's memory. A
 call is passed on to the kernel only where Landlock checks it too, or under proot, which is no sandbox anyway.
@@ -19,6 +20,7 @@ import errno
 import fcntl
 import os
 import select
+import stat
 import struct
 
 from records import Record, one
@@ -103,10 +105,10 @@ class _Call:
         self._check_waiting()
         return data
 
-    def path(self, at: int) -> bytes:
+    def path(self, at: int, size_max: int = _PATH_BYTES_MAX) -> bytes:
         """Reads the path in argument `at`; empty if it is unreadable, or too long to concern the broker."""
         try:
-            text, end, _ = self.memory(at, _PATH_BYTES_MAX).partition(b"\0")
+            text, end, _ = self.memory(at, size_max).partition(b"\0")
         except OSError:
             return b""
         return text if end else b""
@@ -155,13 +157,16 @@ class _Call:
 class _Broker:
     def __init__(self, record: Record, listener: int) -> None:
         self._listener = listener
-        self._names = {int(n): name for name, _, n in (item.partition(":") for item in record["broker_call"])}
+        self._names = {int(n): name for name, _, n in (item.partition(":") for item in record.get("broker_call", []))}
         self._shm, self._tmp = os.fsencode(one(record, "shm")), one(record, "tmp")
         self._sockets = tuple(os.path.realpath(path) + "/" for path in record.get("sockets", []))
         address, below, offset = one(record, "loopback", ":0:0").split(":")
         self._loopback = _socket.inet_aton(address) if address else b""
         self._below, self._offset = int(below), int(offset)
         self._waiting: set[int] = set()
+        self._lookups = {int(n): int(at) for n, _, at in (c.partition(":") for c in record.get("lookup_call", []))}
+        self._unreported = tuple(map(os.fsencode, record.get("unreported", [])))
+        self._pipe = _open_pipe(one(record, "lookups")) if self._lookups else -1
 
     def run(self) -> None:
         """Answers the program's intercepted system calls until the notification descriptor closes."""
@@ -175,7 +180,11 @@ class _Broker:
                 continue
             call = _Call(self._listener, notification)
             try:
-                if self._names[call.number] == "connect":
+                if call.number in self._lookups:
+                    self._report(call, self._lookups[call.number])
+                if call.number not in self._names:
+                    call.answer(None)
+                elif self._names[call.number] == "connect":
                     self._connect(call)
                 else:
                     call.answer(self._perform(self._names[call.number], call))
@@ -183,6 +192,19 @@ class _Broker:
                 call.answer(-(error.errno or errno.EIO))
             except ValueError, IndexError, OverflowError, RuntimeError, MemoryError:  # it must outlive any one call
                 call.answer(-errno.EINVAL)
+
+    def _report(self, call: _Call, at: int) -> None:
+        """Writes the absolute form of the path in that argument to the pipe, and waits while that is full."""
+        if not (path := call.path(at, select.PIPE_BUF)) or path.startswith(self._unreported):
+            return
+        try:
+            if not path.startswith(b"/"):
+                start = b"fd/%d" % call.integer(0) if at and call.integer(0) >= 0 else b"cwd"
+                path = os.readlink(b"/proc/%d/%s" % (call.thread, start)) + b"/" + path
+            if not (path := os.path.normpath(path)).startswith(self._unreported):
+                os.write(self._pipe, path + b"\0")
+        except OSError:  # the call itself fails for a bad descriptor
+            return
 
     def _perform(self, name: str, call: _Call) -> int | None:
         """Performs a call other than connect, and returns its result; None leaves it to the kernel."""
@@ -308,6 +330,16 @@ class _Broker:
                 return found
             os.close(found)
         raise OSError(errno.EACCES, "not a socket of the replica")
+
+
+def _open_pipe(path: str) -> int:
+    """Makes and opens a pipe, for both ends. Returns -1 if the replica has put something else there."""
+    try:
+        if not os.path.lexists(path):
+            os.mkfifo(path, 0o600)
+        return os.open(path, os.O_RDWR | os.O_NOFOLLOW) if stat.S_ISFIFO(os.lstat(path).st_mode) else -1
+    except OSError:
+        return -1
 
 
 def _connected(descriptor: int, address: bytes) -> int:

@@ -328,16 +328,20 @@ def record(
     return fields
 
 
-def broker_fields(folder: ReplicaDirectory, confinement: Confinement) -> dict[str, str | int | list[str]]:
-    """Returns the additions to the record of a process whose confinement is `brokered`. Creates its stand-in for
-    /dev/shm."""
-    code = seccomp.program(confinement.arch, unix_sockets=False, unix_streams=True)
-    assert code is not None
-    calls = ("connect", "open", "openat", "link", "linkat", "unlink", "unlinkat")
-    return {
-        **seccomp.broker_fields(confinement.arch, calls),
-        "seccomp": code.hex(),
-        "shm": str(memory.shared(folder.path)),
-        "tmp": str(folder.work),
-        "sockets": [str(folder.work)],
-    }
+def broker_fields(
+    folder: ReplicaDirectory, confinement: Confinement, *, is_batch: bool = False
+) -> dict[str, str | int | list[str]]:
+    """Returns the additions to the record of a process whose confinement is `brokered`, and creates its stand-in for
+    /dev/shm. A batch has a broker also with root, which reports the paths that its items look up."""
+    reports = is_batch and confinement.filtered and confinement.has("broker") and not confinement.has("proot")
+    calls = ("connect", "open", "openat", "link", "linkat", "unlink", "unlinkat") if confinement.brokered else ()
+    fields = seccomp.broker_fields(confinement.arch, calls, reports=reports) if calls or reports else {}
+    if reports:
+        fields["lookups"] = str(folder.work / batch_shell.LOOKUPS)
+        fields["unreported"] = batch_shell.own_paths(home_of(folder, confinement))
+    if confinement.brokered:
+        code = seccomp.program(confinement.arch, unix_sockets=False, unix_streams=True)
+        assert code is not None
+        fields |= {"seccomp": code.hex(), "shm": str(memory.shared(folder.path))}
+        fields |= {"tmp": str(folder.work), "sockets": [str(folder.work)]}
+    return fields

@@ -434,8 +434,8 @@ class ProcessRuntime:
         proxy = self._variables(sandbox, folder)
         confinement = self._ready()
         fields = confine.record(sandbox, container, folder=folder, group=group, confinement=confinement, proxy=proxy)
-        if confinement.brokered and self.runs_programs:
-            fields |= confine.broker_fields(folder, confinement)
+        if self.runs_programs:
+            fields |= confine.broker_fields(folder, confinement, is_batch=sandbox.spec.batch is not None)
         return fields
 
     async def stop_container(self, replica_id: str, container: str, *, grace_ms: int) -> None:

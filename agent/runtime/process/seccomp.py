@@ -111,6 +111,29 @@ BROKERED: dict[str, tuple[int, int, int]] = {
     "unlink": (87, -1, 10),
     "unlinkat": (263, 35, 328),
 }
+# The calls by which a program finds out about a path, which the broker can report.
+LOOKUPS: dict[str, tuple[int, int, int]] = {
+    "access": (21, -1, 33),
+    "chdir": (80, 49, 12),
+    "creat": (85, -1, 8),
+    "execve": (59, 221, 11),
+    "faccessat": (269, 48, 334),
+    "fstatat64": (-1, -1, 327),
+    "lstat": (6, -1, 107),
+    "lstat64": (-1, -1, 196),
+    "mkdir": (83, -1, 39),
+    "mkdirat": (258, 34, 323),
+    "newfstatat": (262, 79, -1),
+    "readlink": (89, -1, 85),
+    "readlinkat": (267, 78, 332),
+    "rename": (82, -1, 38),
+    "renameat": (264, 38, 329),
+    "rmdir": (84, -1, 40),
+    "stat": (4, -1, 106),
+    "stat64": (-1, -1, 195),
+    **{name: UNTRANSLATED[name] for name in ("faccessat2", "openat2", "renameat2", "statx")},
+    **{name: BROKERED[name] for name in ("open", "openat", "unlink", "unlinkat")},
+}
 
 _NEWEST = 466  # removexattrat; newer calls get ENOSYS
 _ARM_PRIVATE = 0x0F0000  # cacheflush, set_tls, ...: every program on arm needs them
@@ -122,6 +145,17 @@ _LOAD, _EQUAL, _GREATER, _GREATER_EQUAL, _ANY_BIT, _RETURN = 0x20, 0x15, 0x25, 0
 _NUMBER_AT, _ARCHITECTURE_AT, _ARGUMENTS_AT = 0, 4, 16
 _ALLOW, _NOTIFY = 0x7FFF_0000, 0x7FC0_0000
 _AND, _TYPE_MASK, _STREAMS = 0x54, 0xF, (1, 5)  # SOCK_STREAM, SOCK_SEQPACKET
+_WITH_DIRECTORY = (
+    "faccessat",
+    "fstatat",
+    "mkdirat",
+    "newfstatat",
+    "openat",
+    "readlinkat",
+    "renameat",
+    "statx",
+    "unlinkat",
+)
 _AT_FDCWD = 0xFFFF_FF9C
 
 
@@ -187,13 +221,16 @@ def program(
     return _packed(code)
 
 
-def broker_fields(arch: str, calls: Iterable[str]) -> dict[str, str | int | list[str]]:
+def broker_fields(arch: str, calls: Iterable[str], *, reports: bool = False) -> dict[str, str | int | list[str]]:
     """Returns the fields of a launch record that hand these calls to the broker. Files are opened often, so only the
-    flags of shm_open(3), sem_open(3) and tmpfile(3) are handed over."""
+    flags of shm_open(3), sem_open(3) and tmpfile(3) are handed over, unless it `reports` all lookups."""
     column = _ORDER.index(arch)
     numbers = {name: BROKERED[name][column] for name in calls if BROKERED[name][column] >= 0}
     notify, allow = (_RETURN, 0, 0, _NOTIFY), (_RETURN, 0, 0, _ALLOW)
     code = [(_LOAD, 0, 0, _NUMBER_AT)]  # the other filter refuses foreign architectures
+    reported = {name: columns[column] for name, columns in LOOKUPS.items() if reports and columns[column] >= 0}
+    for number in reported.values():
+        code += [(_EQUAL, 0, 1, number), notify]
     for name, number in numbers.items():
         then = [notify]
         if name.startswith("open"):
@@ -206,6 +243,8 @@ def broker_fields(arch: str, calls: Iterable[str]) -> dict[str, str | int | list
         "broker_filter": _packed([*code, allow]).hex(),
         "broker_seccomp": BROKERED["seccomp"][column],
         "broker_call": [f"{name}:{number}" for name, number in numbers.items()],
+        # With the argument that has the path. Before it, there may be a directory.
+        "lookup_call": [f"{number}:{int(name.startswith(_WITH_DIRECTORY))}" for name, number in reported.items()],
     }
 
 

@@ -56,7 +56,8 @@ class Packing:
     def changes(self, place: int, trace: Trace) -> Changes:
         """Returns the changes of the item whose work is in `place`. Raises InvalidArgument for too many files."""
         seen = {path: state for path, state in trace.seen.items() if self._is_noted(path, state)}
-        changes, deleted = Changes(notes=batch_files.Notes(seen=seen)), list(trace.deleted)
+        changes, deleted = Changes(notes=batch_files.Notes(seen=seen, listed=trace.listed)), list(trace.deleted)
+        changes.notes.is_networked = trace.is_networked
         with entered(place, WORK) as work:
             for path, status in walk(work):
                 if not self._is_returned(path):

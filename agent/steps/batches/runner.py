@@ -136,7 +136,7 @@ class ShellRunner:
         views = self._views = await self._open_views(layout, shared)
         self._works = self._resources.enter_context(opened(views.directory, os.O_RDONLY | os.O_DIRECTORY))
         lines = self.environment.shell_lines()
-        self._scripts = Scripts(each, layout, lines, is_mounted=views.is_mounted, shared=shared)
+        self._scripts = Scripts(each, layout, lines, views=views, shared=shared)
         root = re.compile(re.escape(f"{self.environment.seen_at}/{batch_shell.VIEW}".encode()) + rb"[0-9]+")
         self._packing = Packing(each, layout, self.mask, source.known_entry, None if views.is_mounted else root)
 
@@ -151,7 +151,15 @@ class ShellRunner:
                 await self._resources.aclose()
             else:
                 return mounted
-        stand_ins = StandInViews(self.directory.path, self.source, self.each, shared, self._slots.interrupt)
+        stand_ins = StandInViews(
+            self.directory.path,
+            self.source,
+            self.each,
+            layout,
+            seen_at=self.environment.seen_at,
+            shared=shared,
+            stop=self._slots.interrupt,
+        )
         self._resources.push_async_callback(stand_ins.close)
         if not self._is_of_0_4:
             await stand_ins.open()

@@ -7,6 +7,7 @@ from typing import Final
 
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.batches.feeder import Task
+from cloudless.agent.steps.batches.views.base import Views
 from cloudless.batch.core import batch_files, facts
 from cloudless.batch.core.batch_files import VIEW_ROOT
 from cloudless.batch.core.facts import Layout
@@ -34,14 +35,15 @@ def name_of(task: Task) -> str:
 
 
 class Scripts:
-    """Writes the scripts of a batch's items. `entering` has the lines that enter their environment. Unless the view
-    `is_mounted`, the absolute paths of `shared` files are moved into it."""
+    """Writes the scripts of a batch's items. `entering` has the lines that enter their environment. Unless the views
+    are mounted, the absolute paths of `shared` files are moved into it."""
 
     def __init__(
-        self, each: BatchCommand, layout: Layout, entering: Sequence[str], *, is_mounted: bool, shared: Collection[str]
+        self, each: BatchCommand, layout: Layout, entering: Sequence[str], *, views: Views, shared: Collection[str]
     ) -> None:
-        self._layout, self._entering, self._is_mounted = layout, entering, is_mounted
-        self._root = "" if is_mounted else f'{_BATCH}/{batch_shell.VIEW}"$CLOUDLESS_SLOT"'
+        self._layout, self._entering, self._is_mounted = layout, entering, views.is_mounted
+        self._models = layout.models if views.has_models and each.home else {}
+        self._root = "" if views.is_mounted else f'{_BATCH}/{batch_shell.VIEW}"$CLOUDLESS_SLOT"'
         self._each = replace(each, command=tuple(self._moved(word, shared) for word in each.command))
         self._invoker = Invoker(self._each)
         # An image may have directories of the same names as the user's.
@@ -70,11 +72,20 @@ class Scripts:
         own = [f"TMPDIR={item}/{TMP}"]
         own += [f"HOME={root}{self._quoted(each.home)}", f"XDG_CACHE_HOME={_BATCH}/cache"] if each.home else []
         threads = {"OMP_NUM_THREADS": str(max(1, each.cpu_millis // 1000))}  # or each item would use every core
-        models = self._layout.models if self._is_mounted and each.home else {}
-        variables = {**threads, **models, **each.env, **names, "CLOUDLESS_ATTEMPT": str(task.attempt)}
+        models = {name: VIEW_ROOT + path[1:] for name, path in self._models.items()}
+        # Git would write its index anew in a view, whose files have other inodes.
+        variables = {
+            **threads,
+            "GIT_OPTIONAL_LOCKS": "0",
+            **models,
+            **each.env,
+            **names,
+            "CLOUDLESS_ATTEMPT": str(task.attempt),
+        }
         exports = [*own, *(f"{name}={self._quoted(value)}" for name, value in variables.items())]
         exports.append(f"CLOUDLESS_CHECKPOINT={item}/{CHECKPOINT}")
         lines = [f"cd {root}{self._quoted(each.directory)} || exit", f"export {' '.join(exports)}", *self._entering]
+        lines.append(f"umask {self._layout.umask & 0o777:o}")
         if each.home:
             lines.append(f'PATH="$PATH":{root}{facts.PROGRAMS}')
         if task.item.stdin:

@@ -33,6 +33,8 @@ class Notes(msgspec.Struct, omit_defaults=True):
     dated: dict[str, int] = {}  # files of which only the time has changed, with that time in nanoseconds
     strays: list[str] = []  # hidden files in the home directory, which do not come back
     seen: dict[str, str] = {}  # the state, as in `facts`, of each absolute path that it has read or tested for
+    listed: list[str] = []  # absolute paths of directories
+    is_networked: bool = False  # it may have opened a connection
     incomplete: list[str] = []  # files with an attribute or a hard link, which does not come back
 
     def encode(self) -> bytes:
@@ -46,7 +48,8 @@ def notes_of(data: bytes) -> Notes:
         fields = {name: value for name, value in json.loads(data).items() if name in Notes.__struct_fields__}
         notes = Notes(**fields)
         is_shaped = all(isinstance(value, type(getattr(Notes(), name))) for name, value in fields.items())
-        has_paths = all(isinstance(path, str) and "\0" not in path for value in fields.values() for path in value)
+        paths = (path for value in fields.values() if not isinstance(value, bool) for path in value)
+        has_paths = all(isinstance(path, str) and "\0" not in path for path in paths)
         has_times = all(isinstance(time_ns, int) and abs(time_ns) < 2**63 for time_ns in notes.dated.values())
         if is_shaped and has_paths and has_times and all(isinstance(state, str) for state in notes.seen.values()):
             return notes

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 ENTRY, LISTING, CONTENT = "entry", "listing", "content"
+WAY: Final = "way"  # the entries that the lookup of a path passes
 TREE: Final = "tree"  # all listings of the project at once, for a node that cannot ask while an item runs
 OWN_GROUP: Final = "own"  # of artifacts that only the user's own machines may read
 # What a client has told its nodes so far, which it leaves for all of them and for the user's own when it detaches.
@@ -55,6 +56,14 @@ class Question(NamedTuple):
             raise ValueError(str(error)) from None
 
 
+class Way(NamedTuple):
+    """Holds the directories and links that a lookup passes, and its end. `lacking` counts the names that it did not
+    get to."""
+
+    entries: dict[str, Entry]
+    lacking: int
+
+
 class Refusal(NamedTuple):
     """Says why a question has no answer. Without a code, the user could not have read it either."""
 
@@ -72,6 +81,7 @@ class Layout(msgspec.Struct):
 
     directory: str = "/"
     home: str = ""
+    umask: int = 0o022
     places: list[str] = []
     required: list[str] = []
     links: dict[str, str] = {}
@@ -85,6 +95,7 @@ class Facts(msgspec.Struct, omit_defaults=True):
     listings: dict[str, dict[str, Entry]] = {}
     data: dict[str, bytes] = {}
     spans: dict[str, str] = {}
+    ways: dict[str, Way] = {}
     refusal: Refusal | None = None
     layout: Layout | None = None
     more: str = ""  # the span of facts that are too long for an answer
@@ -95,6 +106,7 @@ class Facts(msgspec.Struct, omit_defaults=True):
         self.listings |= other.listings
         self.data |= other.data
         self.spans |= other.spans
+        self.ways |= other.ways
 
     def encode(self) -> bytes:
         return zlib.compress(json.dumps(msgspec.to_builtins(self)).encode(), 1)

@@ -58,7 +58,7 @@ class Access:
 
     def allows(self, question: Question) -> bool:
         kind, path = question
-        if kind == facts.ENTRY or is_below(path, facts.ADDED):
+        if kind in (facts.ENTRY, facts.WAY) or is_below(path, facts.ADDED):
             return True
         if kind == facts.CONTENT:
             return path in self.files or _is_plainly_in(path, self.directories)

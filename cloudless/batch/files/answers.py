@@ -15,9 +15,9 @@ from cloudless.batch.core.artifacts import SHARED_GROUP, Span
 from cloudless.batch.core.facts import Facts, Question, Refusal, is_below
 from cloudless.batch.files import paths
 from cloudless.batch.files.access import SCRIPT_BYTES_MAX, Access, variables_in
+from cloudless.batch.files.contents import Content
 from cloudless.batch.files.named import Named
 from cloudless.batch.files.project import Project
-from cloudless.batch.transfer.contents import Content
 
 _LISTED_WHOLE_MAX: Final = (
     2000  # a longer directory is told with sizes and dates only if many of its files are asked for
@@ -67,7 +67,7 @@ class Answers:
         return told
 
     def _places(self, places: Iterable[str]) -> Facts:
-        return Facts({path: entry for place in places for path, entry in self.project.along(place).items()})
+        return Facts({path: entry for place in places for path, entry in self.project.way(place).entries.items()})
 
     def _add_content(self, told: Facts, path: str, group: str, *, is_packed: bool) -> None:
         told.entries[path], content = self.project.content(path)
@@ -102,6 +102,8 @@ class Answers:
             return self._tree(is_own=is_own, entries_max=_TREE_ENTRIES_MAX)
         if not (is_own or self.access.allows(question)):
             return None if (refusal := self.access.refusal(question)) is None else Facts(refusal=refusal)
+        if kind == facts.WAY:
+            return Facts(ways={path: self.project.way(path)})
         if kind == facts.LISTING:
             return Facts(listings={path: self.project.listing(path, whole_max=_LISTED_WHOLE_MAX)})
         return self._entry(path) if kind == facts.ENTRY else self._content(path, is_own=is_own)
@@ -152,7 +154,7 @@ class Answers:
                     )
                 links = (posixpath.join(directory, name) for name, entry in entries.items() if entry.target)
                 for link in () if "/." in directory[len(top) :] else links:
-                    told.entries |= project.along(link)
+                    told.entries |= project.way(link).entries
                     real = paths.in_view(paths.real(link))
                     todo += [real] if (entry := told.entries.get(real)) and stat.S_ISDIR(entry.mode) else []
         told.listings |= {path: project.listing(path) for path in access.beside_inputs if project.is_users(path)}

@@ -45,7 +45,8 @@ def layout_of(input_directories: Iterable[str], *, has_image: bool) -> Layout:
     """An image keeps its home directory, where it may have settings and models."""
     home, directory = in_view(os.path.realpath(Path.home())), in_view(".")
     models = {name: in_view(path) for name, path in model_caches().items()}
-    found = Layout(directory, home, required=[facts.ADDED, directory], models=models)
+    os.umask(umask := os.umask(0o077))
+    found = Layout(directory, home, umask, required=[facts.ADDED, directory], models=models)
     tops = [f"/{name}" for name in _root_names() if name[0] != "." and not _SYSTEM.fullmatch(name)]
     for path in (*tops, *_USERS_IN_SYSTEM) if os.sep == "/" else ():
         if os.path.islink(path) and path in tops:

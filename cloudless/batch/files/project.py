@@ -18,9 +18,9 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from cloudless.batch.core import facts
-from cloudless.batch.core.facts import Entry, Layout, is_below
+from cloudless.batch.core.facts import Entry, Layout, Way, is_below
 from cloudless.batch.files import paths
-from cloudless.batch.transfer.contents import Catalogue, Content, Extent
+from cloudless.batch.files.contents import Catalogue, Content, Extent
 from cloudless.host import portable
 
 _LINKS_MAX: Final = 40
@@ -30,6 +30,7 @@ _PROGRAM: Final = Entry(stat.S_IFREG | 0o755, size=1)
 # Libraries run these to learn about the machine, and do without them.
 _DESCRIBING: Final = frozenset(
     {"ldconfig", "lscpu", "nvidia-smi", "fc-list", "lsb_release", "sysctl", "getconf", "dpkg"}
+    | {"ip", "ifconfig", "arp", "netstat"}  # for `uuid.getnode`
 )
 
 
@@ -137,19 +138,18 @@ class Project:
                 todo += (posixpath.join(path, name) for name, entry in entries.items() if stat.S_ISDIR(entry.mode))
                 yield path, entries
 
-    def along(self, path: str) -> dict[str, Entry]:
-        """Returns the entries that resolving a path passes: directories, links, and last what it leads to."""
-        found, at, left, links = {}, "/", path.split("/")[::-1], 0
+    def way(self, path: str) -> Way:
+        found, at, left, links = dict[str, Entry](), "/", path.split("/")[::-1], 0
         while left and links < _LINKS_MAX:
             if (at := posixpath.normpath(posixpath.join(at, left.pop()))) == "/":
                 continue
             if (entry := self.entry(at) or self._link_in_root(at)) is None:
-                break
+                return Way(found, 1 + len(left))
             found[at] = entry
             if stat.S_ISLNK(entry.mode):
                 at, links = "/" if entry.target.startswith("/") else posixpath.dirname(at), links + 1
                 left += entry.target.split("/")[::-1]
-        return found
+        return Way(found, len(left))
 
     def _link_in_root(self, path: str) -> Entry | None:
         return Entry(stat.S_IFLNK | 0o777, target=target) if (target := self.layout.links.get(path[1:])) else None
@@ -173,6 +173,10 @@ class Project:
                 if self._before(path) is before:
                     self._remember(path, entry, content)
         return known
+
+    def sent(self) -> dict[str, Entry]:
+        """Returns the user's files whose contents were offered to nodes, by this machine's paths."""
+        return {paths.local(path): entry for path, (entry, _) in list(self._contents.items()) if path not in self.added}
 
     def had(self, path: str, digest: str) -> bool:
         """Returns False if a file has another content. One that is gone may have been merged before this call."""

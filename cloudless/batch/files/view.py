@@ -9,10 +9,10 @@ from pathlib import Path
 from cloudless.batch.core.facts import Layout
 from cloudless.batch.files import layout, paths, trees
 from cloudless.batch.files.access import Access
+from cloudless.batch.files.contents import Catalogue
 from cloudless.batch.files.named import Named
 from cloudless.batch.files.project import Project
 from cloudless.batch.state import STATE
-from cloudless.batch.transfer.contents import Catalogue
 from cloudless.core.replacing import replace
 from cloudless.core.spec import BatchCommand
 
@@ -32,8 +32,12 @@ class Visibility:
         self.is_hidden_output: Callable[[str], bool] = lambda _: False
 
     def __call__(self, path: str) -> bool:
-        name = path.rpartition(os.sep)[2]
-        if name == "__pycache__" or name.startswith(STATE) or f"{path}{os.sep}".casefold().startswith(self._excluded):
+        directory, _, name = path.rpartition(os.sep)
+        if (
+            directory.endswith("__pycache__")
+            or name.startswith(STATE)
+            or f"{path}{os.sep}".casefold().startswith(self._excluded)
+        ):
             return False
         return not (
             self.is_hidden_output(path) or (name.startswith("map-") and os.path.isdir(os.path.join(path, STATE)))

@@ -17,12 +17,13 @@ from cloudless.batch import state
 from cloudless.batch.core import artifacts, batch_files, batches, facts
 from cloudless.batch.core.artifacts import Span
 from cloudless.batch.files import paths
+from cloudless.batch.files.contents import Content, Extent
 from cloudless.batch.files.project import Project
 from cloudless.batch.model import MapResult, MapSummary, Observer
 from cloudless.batch.outputs import merge
 from cloudless.batch.outputs.merge import Merger
 from cloudless.batch.outputs.printing import Printer
-from cloudless.batch.outputs.received import Received, Written, parts_of, receive
+from cloudless.batch.outputs.received import Received, Written, gist_of, parts_of, receive
 from cloudless.batch.outputs.results import Results, Staged, lay_out
 from cloudless.batch.pages import Planned
 from cloudless.batch.remote import Remote
@@ -38,12 +39,15 @@ CHANGED: Final = "FileChanged"
 _LINE_CHARS_MAX: Final = 500
 _COMMIT_S: Final = 0.25  # results that arrive together share a sync of the journal
 _WARNINGS_MAX: Final = 20
+HELD: Final = "Held"  # until another item has shown what the command makes of a listing
+_SECOND_RUN: Final = (merge.SAME, merge.LISTED, CHANGED)
 _NOT_ABOUT_A_NODE: Final = (
     merge.EXISTS,
     merge.UNSEEN,
     merge.CONFLICT,
     merge.OUTSIDE,
     merge.SAME,
+    merge.LISTED,
     CHANGED,
     batch_files.FILE_NOT_SENT,
     NOT_COLLECTED,
@@ -71,6 +75,8 @@ class Collector:
         self._failed = (results.root / STATE if results else state.directory_of(summary.batch)) / state.FAILED
         self._project, self._own_nodes = project, own_nodes
         self.without_stderr: set[int] = set()  # the numbers of failed items
+        self._trial: tuple[str, object] | None = None  # the key and the gist of the item that runs again
+        self._held: dict[str, Path] = {}  # archives, by key
         self._resources = contextlib.ExitStack()
         self._scratch = Path(self._resources.enter_context(tempfile.TemporaryDirectory(prefix="cloudless-map-")))
         self._unpacked = (
@@ -98,7 +104,7 @@ class Collector:
             except NotFound:
                 lost.append((planned, outcome._replace(code=artifacts.MISSING, message="its result was lost")))
             except FailedPrecondition as error:
-                if error.reason not in (merge.SAME, CHANGED):
+                if error.reason not in (*_SECOND_RUN, HELD):
                     raise
                 lost.append((planned, outcome._replace(code=error.reason, message=error.message)))
             except (BadArchive, FileExistsError, IsADirectoryError, NotADirectoryError) as error:
@@ -124,6 +130,8 @@ class Collector:
         """Returns the bytes of an outcome's result archive, and reports the download of a large one."""
         if not outcome.output.artifact:
             return ()
+        if (held := self._held.get(outcome.key)) is not None:
+            return Content((Extent(str(held), 0, held.stat().st_size),), "").parts()
         if (span := Span.parse(outcome.output.artifact)).size > artifacts.PART_BYTES:
             self._observer.activity(self._summary, f"receiving {span.size / 1e6:.0f} MB")
         return self._remote.read(span)
@@ -134,11 +142,15 @@ class Collector:
             self._check_seen(planned, received)
             self._check_notes(planned, received)
             if self._merger is not None:
+                if self._trial is not None and self._trial[0] == planned.key:
+                    self._merger.ignores_listings = self._trial[1] == gist_of(received)
                 is_own = outcome.output.node in self._own_nodes
                 self._warn(planned, self._merger.merge(planned, received, is_own=is_own, prints=self._prints))
                 received.written = []
         except FailedPrecondition as error:
-            if error.reason in (merge.SAME, CHANGED):
+            if error.reason == merge.LISTED and self._holds(outcome, received):
+                raise FailedPrecondition(error.message, reason=HELD) from None
+            if error.reason in _SECOND_RUN and (error.reason == CHANGED or not received.notes.is_networked):
                 raise
             self._fail(planned, outcome._replace(code=error.reason, message=error.message), received)
             return []
@@ -150,9 +162,16 @@ class Collector:
         self._print(planned, outcome, received)
         return []
 
-    def renew(self) -> None:
-        """Shows the next items the files as they are now."""
-        (self._merger or self._project).renew()
+    def _holds(self, outcome: Outcome, received: Received) -> bool:
+        """Keeps the result of an item that has listed a directory, unless this is the one to try again."""
+        if self._trial is None and not received.notes.is_networked:
+            self._trial = outcome.key, gist_of(received)
+        if self._merger is None or self._trial is None or outcome.key == self._trial[0] or outcome.key in self._held:
+            return False
+        with (path := self._merger.new_path()).open("wb") as file:
+            file.writelines(self._archive(outcome))
+        self._held[outcome.key] = path
+        return True
 
     def _check_seen(self, planned: Planned, received: Received) -> None:
         """Reduces a result to what the item has changed and read. Raises FailedPrecondition if it has read another

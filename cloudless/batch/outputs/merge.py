@@ -8,9 +8,10 @@ comes before it in the inputs and changes what it has read or tested for.
 from __future__ import annotations
 
 import os
+import posixpath
 import re
 import stat
-from collections.abc import Iterator, Mapping, Sequence, Set
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -32,13 +33,13 @@ EXISTS: Final = "FileExists"
 UNSEEN: Final = "FileNotSeen"
 CONFLICT: Final = "Conflict"
 SAME: Final = "SameFile"  # only with that file present does it show whether the item replaces it or appends
+LISTED: Final = "ListedDirectory"  # only a second run shows whether the files of other items matter to it
 OUTSIDE: Final = "OutsideProject"
 
 
 @dataclass(slots=True)
 class _Plan(Changes):
     seen: Mapping[str, str] = field(default_factory=dict)
-    is_own: bool = False  # its node is one of the user's own machines
     kept: list[str] = field(default_factory=list)  # the user's files that --keep spares
     warnings: list[str] = field(default_factory=list)
 
@@ -50,12 +51,8 @@ class Merger:
         self._journal, self._project, self._named, self._existing = journal, project, named, existing
         self._changed_by: dict[str, Planned] = {}  # in this call, like the next
         self._seen_by: dict[str, Planned] = {}  # the last in the inputs
-
-    def renew(self) -> None:
-        """Begins a round of items that see what has been merged."""
-        self._project.renew()
-        self._changed_by.clear()
-        self._seen_by.clear()
+        self._listed, self._with_new_entries = set[str](), set[str]()  # directories
+        self.ignores_listings = False  # an item has done the same with and without the files of others
 
     def new_path(self) -> Path:
         """Returns an unused path at which a result can be received."""
@@ -92,19 +89,26 @@ class Merger:
             self._check_place(path := _absolute(parts_of(name)), "", planned, plan)
             plan.dated[path] = time_ns
         changed = [path for path, (before, after) in plan.states.items() if after not in (before, DIRECTORY)]
-        self._check_order(planned, read := seen.keys() - touched, changed)
+        read = {path: state for path, state in seen.items() if path not in touched}
+        self._check_order(planned, read, changed)
+        listed, with_new_entries = _listed_by(received), _with_new_entries(plan)
+        if not self.ignores_listings and (both := listed & self._with_new_entries | with_new_entries & self._listed):
+            raise _refusal(LISTED, f"items list {paths.shown(min(both))}/, in which others add or delete files")
         printed, saw = prints and batches.STDOUT in received.streams, self._journal.journal.note_seen(received.read)
         plan.warnings += self._journal.apply(planned, plan, printed=printed, saw=saw, preserving=self._project.preserve)
+        self._listed |= listed
+        self._with_new_entries |= with_new_entries
         self._changed_by |= dict.fromkeys(changed, planned)
         self._seen_by |= {
             path: planned for path in read if _number(self._seen_by.get(path, planned)) <= _number(planned)
         }
         return plan.warnings
 
-    def _check_order(self, planned: Planned, read: Set[str], changed: Sequence[str]) -> None:
+    def _check_order(self, planned: Planned, read: Mapping[str, str], changed: Sequence[str]) -> None:
         """Raises FailedPrecondition if a loop would have shown one item the changes of another."""
-        for path in read & self._changed_by.keys():
-            if _number(other := self._changed_by[path]) < _number(planned):
+        for path in read.keys() & self._changed_by.keys():
+            is_earlier = _number(other := self._changed_by[path]) < _number(planned)
+            if is_earlier and not has_state(path, read[path], self._journal.journal.digest):
                 raise _refusal(CONFLICT, f"it looked at {paths.shown(path)} before the item {other.shown} changed that")
         for path in changed:
             if _number(other := self._seen_by.get(path, planned)) > _number(planned):
@@ -160,7 +164,7 @@ class Merger:
 
     def _is_as_seen(self, path: str, plan: _Plan) -> bool:
         """Returns whether the path is what the item has started from, or an earlier output that was hidden from it."""
-        is_untouched = not self._project.has_changed(paths.in_view(path))
+        is_untouched = not (path in self._changed_by or self._project.has_changed(paths.in_view(path)))
         if path not in plan.seen or (self._journal.is_made(path) and not self._project.is_visible(path)):
             return is_untouched
         return has_state(path, plan.seen[path], self._journal.journal.digest)
@@ -199,6 +203,16 @@ class Merger:
             plan.warnings.append(f"{shown} is replaced, and its other hard links are unchanged")
         plan.states[path] = plan.states.get(path, (now,))[0], after
         return True
+
+
+def _listed_by(received: Received) -> set[str]:
+    """Returns the directories that an item has listed, without those in which Python has looked for its modules."""
+    with_modules = {posixpath.dirname(path) for path in received.notes.seen if path.endswith(".py")}
+    return {paths.local(path) for path in received.notes.listed if path not in with_modules}
+
+
+def _with_new_entries(plan: Changes) -> set[str]:
+    return {os.path.dirname(path) for path, states in plan.states.items() if ABSENT in states}
 
 
 def _is_input(path: str, planned: Planned) -> bool:

@@ -12,6 +12,7 @@ from typing import BinaryIO, Final, NamedTuple
 
 from cloudless.archive import tarstream
 from cloudless.batch.core import artifacts, batch_files, batches
+from cloudless.batch.files import trees
 from cloudless.host import portable
 from cloudless.host.file_errors import writing
 
@@ -37,6 +38,23 @@ class Received:
     written: list[Written] = field(default_factory=list)
     read: dict[str, str] = field(default_factory=dict)  # the part of `notes.seen` that a repeat has to check
     notes: batch_files.Notes = field(default_factory=batch_files.Notes)
+
+
+def gist_of(received: Received) -> object:
+    """Returns what two runs of an item have in common if they did the same. A binary file may record its time."""
+
+    def content(path: Path | None) -> str:
+        if path is None or not path.is_file():
+            return ""
+        with path.open("rb") as file:
+            return "" if b"\0" in file.read(2**16) else trees.digest_of(path)
+
+    files = {
+        file.parts: content(file.content)
+        for file in received.written
+        if file.entry.kind is not tarstream.Kind.DIRECTORY
+    }
+    return files, set(received.notes.deleted), content(received.streams.get(batches.STDOUT))
 
 
 def parts_of(name: str) -> tuple[str, ...]:

@@ -34,6 +34,7 @@ class Changes:
     states: dict[str, tuple[str, str]] = field(default_factory=dict)  # before and after
     written: dict[str, Written] = field(default_factory=dict)
     deleted: list[str] = field(default_factory=list)
+    is_own: bool = False  # they come from one of the user's own machines, and so keep their modes
     dated: dict[str, int] = field(default_factory=dict)  # files that only get a new modification time, in ns
 
 
@@ -84,7 +85,7 @@ def prepare(changes: Changes, new_stem: Callable[[str], str], umask: int) -> lis
         if after != DIRECTORY:
             writes.append(step := _keeping(Step(path, before, after, new_stem(path))))
             with writing(path):
-                _stage(written, step.staged, renamed.get(after, path), umask)
+                _stage(written, step.staged, renamed.get(after, path), 0 if changes.is_own else umask)
             continue
         directories.add(path)
         mode = _mode(path) if before == DIRECTORY else 0o777 & ~umask

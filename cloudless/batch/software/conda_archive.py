@@ -26,7 +26,7 @@ import msgspec
 
 from cloudless.archive import tarstream
 from cloudless.batch.core import artifacts, relocation
-from cloudless.batch.transfer.contents import Extent
+from cloudless.batch.files.contents import Extent
 from cloudless.host import package_tools
 from cloudless.host.python_packages.installation import console_script
 

@@ -18,8 +18,8 @@ from typing import Final
 import msgspec
 
 from cloudless.batch.core import artifacts
+from cloudless.batch.files.contents import Content, Extent
 from cloudless.batch.software import requirement_files
-from cloudless.batch.transfer.contents import Content, Extent
 from cloudless.core.syntax import saved_text
 from cloudless.host import caches
 

@@ -15,11 +15,11 @@ from msgspec.structs import replace
 
 from cloudless.archive import tarstream
 from cloudless.batch.core import artifacts
+from cloudless.batch.files.contents import Content
 from cloudless.batch.model import MapOptions
 from cloudless.batch.software import conda_archive, environment_cache, programs, targets
 from cloudless.batch.software.environment_cache import Entry
 from cloudless.batch.software.packages import Requirements
-from cloudless.batch.transfer.contents import Content
 from cloudless.core.syntax import saved_text
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.host.python_packages import installation

@@ -14,9 +14,9 @@ from cloudless.api import rpc
 from cloudless.api.v1 import artifact_pb2
 from cloudless.batch.core import artifacts
 from cloudless.batch.core.artifacts import Span
+from cloudless.batch.files.contents import Catalogue
 from cloudless.batch.files.trees import shrinks
 from cloudless.batch.remote import Remote
-from cloudless.batch.transfer.contents import Catalogue
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound, ResourceExhausted
 
 PARTS_AHEAD: Final = 8  # of one that a node wants, so that it seldom waits and little is sent in vain

@@ -17,9 +17,9 @@ from cloudless.api.v1 import artifact_pb2
 from cloudless.batch.core import artifacts
 from cloudless.batch.core.artifacts import Span
 from cloudless.batch.files.answers import Answers
+from cloudless.batch.files.contents import Catalogue, Content
 from cloudless.batch.remote import Remote
 from cloudless.batch.transfer import direct
-from cloudless.batch.transfer.contents import Catalogue, Content
 from cloudless.batch.transfer.direct import Answer, Request
 from cloudless.batch.transfer.relay import Relay
 from cloudless.discovery.source import multicast_source

@@ -7,4 +7,8 @@ mounts     the system calls for those
 offline    keeps the copies of slow items from the network
 server     the file system behind those, in a process of its own
 stand_ins  views on all other nodes, in which an item starts again once a file that it opened has come
+tree       one such copy of the project
+watch      what an item has opened and changed there
+lookups    the paths that it has looked up
+beyond     what it has missed outside the project
 """

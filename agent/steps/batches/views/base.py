@@ -17,7 +17,7 @@ from cloudless.batch.core.facts import Refusal
 
 WORK, TRACE = "work", "trace"
 COPIES: Final = 10_000  # is added to the number of a slot for the view in which it runs copies of slow items
-DELETED: Final = "-"
+DELETED, LISTED, NETWORKED = "-", "*", "@"  # the last has no path
 _REFUSED: Final = "!"
 _TRACE_BYTES_MAX: Final = 256 * 2**20
 
@@ -28,6 +28,7 @@ class Views(Protocol):
     directory: Path
     is_mounted: bool  # at the user's own paths
     takes_copies: bool
+    has_models: bool  # it can show the user's caches
 
     def path_of(self, slot: int) -> tuple[str, ...]:
         """Returns where the item in the slot writes, below `directory`."""
@@ -63,7 +64,9 @@ class Trace:
 
     seen: dict[str, str] = field(default_factory=dict)
     deleted: list[str] = field(default_factory=list)
+    listed: list[str] = field(default_factory=list)
     refusals: list[Refusal] = field(default_factory=list)
+    is_networked: bool = False  # it, or another item of its replica, has opened a connection
 
 
 def trace_of(directory: int, item: str) -> Trace | None:
@@ -76,6 +79,10 @@ def trace_of(directory: int, item: str) -> Trace | None:
     for path, state in zip(words[::2], words[1::2], strict=False):
         if state == DELETED:
             trace.deleted.append(path)
+        elif state == LISTED:
+            trace.listed.append(path)
+        elif state == NETWORKED:
+            trace.is_networked = True
         elif state.startswith(_REFUSED):
             code, _, message = state.removeprefix(_REFUSED).partition(" ")
             trace.refusals += [Refusal(code, message)] if code else []

@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.artifacts import blocking
 from cloudless.agent.steps.batches.views import mounts, offline, server
-from cloudless.agent.steps.batches.views.base import COPIES, TRACE, WORK, refused
+from cloudless.agent.steps.batches.views.base import COPIES, NETWORKED, TRACE, WORK, refused
 from cloudless.agent.steps.batches.views.source import Refused, Source
 from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.aio.waiting import run_to_completion
@@ -43,7 +43,7 @@ class Container(NamedTuple):
 class MountedViews:
     """Implements `Views`. `open` raises OSError on a node that cannot mount them."""
 
-    is_mounted = takes_copies = True
+    is_mounted = takes_copies = has_models = True
 
     def __init__(self, directory: Path, source: Source, layout: Layout, container: Container) -> None:
         self.directory, self._source, self._layout, self._container = directory, source, layout, container
@@ -212,7 +212,8 @@ class MountedViews:
             (place / "upper").rename(taken / WORK)
         for cache in self._layout.models.values():
             _move_with_parents(cache, taken / WORK, place / "kept")
-        (place / "log").touch()
+        with (place / "log").open("a") as log:
+            log.write(f"\0{NETWORKED}\0" if offline.has_connected(self._process) else "")
         (place / "log").rename(taken / TRACE)
 
     async def adopt(self, slot: int) -> None:

@@ -5,6 +5,7 @@ A copy runs in a slot with a group of its own, whose packets the replica's own n
 
 import os
 import subprocess
+from itertools import batched
 from pathlib import Path
 from typing import Final
 
@@ -49,3 +50,17 @@ def check_unused(process: int) -> None:
     """Raises OSError if a copy has tried to use the network, as its result may then differ."""
     if _nft(process, f"list table {_TABLE}").partition("counter ")[2].split()[:2] != ["packets", "0"]:
         raise OSError("it was a copy, which has no network")
+
+
+def has_connected(process: int) -> bool:
+    """Returns whether anything in the container of a process has opened a TCP connection or sent a datagram."""
+    try:
+        rows = [line.split() for line in Path(f"/proc/{process}/net/snmp").read_text().splitlines()]
+    except OSError:
+        return True
+    counters = {
+        (names[0], name): value
+        for names, values in batched(rows, 2, strict=True)
+        for name, value in zip(names, values, strict=True)
+    }
+    return (counters["Tcp:", "ActiveOpens"], counters["Udp:", "OutDatagrams"]) != ("0", "0")

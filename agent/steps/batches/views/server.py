@@ -8,6 +8,7 @@ on few devices, and Python's bindings for it have no wheels.
 
 import ctypes
 import errno
+import functools
 import marshal
 import os
 import resource
@@ -26,7 +27,7 @@ _ATTRIBUTES, _DIRECTORY_ENTRY = struct.Struct("=QQQqqqIIIIIII12x"), struct.Struc
 _INIT, _DESTROY, _INTERRUPT, _FORGETS = 26, 38, 36, (2, 42)
 _READ_PAGES = 256
 _FEATURES = 1 | 1 << 18 | 1 << 22  # reads ahead, looks up several names of a directory at once, reads large pieces
-_KEEP_CACHE, _CACHE_ENTRIES = 2, 8
+_KEEP_CACHE = 2
 _FOREVER_S = 2**31
 _NO_INODE = 0xFFFF_FFFF
 _SLAVE_TREE, _READ_ONLY_NO_DEVICES = 0x84000, 7
@@ -63,6 +64,7 @@ class _Files:
         self._logged: dict[int, set[bytes]] = {}
         self._numbers: dict[str, int] = {}
         self._listed: dict[str, list[tuple[str, Entry]]] = {}
+        self._page = functools.cache(self._encoded_page)
         self.handlers: dict[int, Callable[[int, int, bytes], bytes]] = {
             1: self._look_up,
             3: lambda node, *_: struct.pack("=Q8x", _FOREVER_S) + self._attributes(node),
@@ -71,7 +73,7 @@ class _Files:
             15: lambda _, __, body: os.pread(*(struct.unpack_from("=QQI", body)[at] for at in (0, 2, 1))),
             17: lambda *_: struct.pack("=40xIII28x", 4096, 255, 4096),  # statfs
             18: self._release,
-            27: lambda *_: struct.pack("=QI4x", 0, _KEEP_CACHE | _CACHE_ENTRIES),  # opendir
+            27: lambda *_: bytes(16),  # opendir; the kernel keeps no entries, so that each listing is logged
             28: self._list,
             29: lambda *_: b"",
         }
@@ -139,8 +141,11 @@ class _Files:
         if (path := self._nodes[node][0]) not in self._listed:
             dots = dict.fromkeys((".", ".."), self._nodes[node][1])
             self._listed[path] = list((dots | self._answer("listing", path, pid, dict)).items())
+        self._log(pid, path, "*")
+        return self._page(path, *struct.unpack_from("=QQI", body)[1:])
+
+    def _encoded_page(self, path: str, offset: int, size: int) -> bytes:
         listed, found = self._listed[path], bytearray()
-        _, offset, size = struct.unpack_from("=QQI", body)
         for at in range(offset, len(listed)):
             name = os.fsencode(listed[at][0])
             record = _DIRECTORY_ENTRY.pack(_NO_INODE, at + 1, len(name), listed[at][1][0] >> 12) + name

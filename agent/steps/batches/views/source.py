@@ -18,7 +18,7 @@ from cloudless.agent.steps.artifacts import blocking
 from cloudless.aio.backoff import Backoff
 from cloudless.batch.core import artifacts, batches, facts
 from cloudless.batch.core.artifacts import Digest, Span
-from cloudless.batch.core.facts import Entry, Facts, Question, Refusal
+from cloudless.batch.core.facts import Entry, Facts, Question, Refusal, Way
 from cloudless.errors import NotFound
 
 _LEFT_BEHIND_S: Final = 1.0
@@ -115,6 +115,10 @@ class Source:
         await self._ask(Question(facts.LISTING, path), lambda: path in self.known.listings)
         return self.known.listings[path]
 
+    async def way(self, path: str) -> Way:
+        await self._ask(Question(facts.WAY, path), lambda: path in self.known.ways)
+        return self.known.ways[path]
+
     async def tree(self) -> None:
         """Learns all listings of the project."""
         await self._ask(Question(facts.TREE, "/"), lambda: facts.TREE in self.known.listings)
@@ -162,7 +166,7 @@ class Source:
                 stored.with_suffix(".small").replace(stored)
         self._holders.update(digests.values() if holds else ())
         self._digests |= digests
-        self.known.update(Facts(told.entries, told.listings, spans=told.spans))
+        self.known.update(Facts(told.entries, told.listings, spans=told.spans, ways=told.ways))
         return list(digests.values())
 
     async def _ask(self, question: Question, is_known: Callable[[], bool]) -> None:

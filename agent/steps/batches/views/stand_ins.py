@@ -1,14 +1,13 @@
 """Gives each slot a copy of the project's names on a node that cannot mount a view, such as a phone.
 
-An item that opens a stand-in is stopped, and starts again once the content has come. The copy is not at the user's
-path, and has nothing from outside the project but what the command names. An item that may notice is left to other
-nodes.
+An item that opens a stand-in is stopped, and starts again once the content has come. So does one that has missed a
+file outside the project. The copy is not at the user's path, and an item that may notice is left to other nodes.
 """
 
 import asyncio
+import contextlib
 import os
 import posixpath
-import re
 import stat
 from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
@@ -17,39 +16,53 @@ from typing import Final
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.artifacts import blocking
 from cloudless.agent.steps.batches.views import watch
-from cloudless.agent.steps.batches.views.base import DELETED, TRACE, WORK, refused
+from cloudless.agent.steps.batches.views.base import DELETED, LISTED, TRACE, WORK, refused
+from cloudless.agent.steps.batches.views.beyond import Beyond
+from cloudless.agent.steps.batches.views.lookups import Looked, Lookups
 from cloudless.agent.steps.batches.views.source import Refused, Source
 from cloudless.agent.steps.batches.views.tree import Tree, Use
 from cloudless.agent.steps.shared_files import entered, remove
 from cloudless.batch.core import batch_files, facts
-from cloudless.batch.core.facts import Entry, Refusal
+from cloudless.batch.core.facts import Entry, Layout, Refusal, is_below
 from cloudless.core.spec import BatchCommand
 
 _STOP_S: Final = 0.3  # in which an item may open further files, which then come together
 _FETCHES_AT_ONCE: Final = 8
 _AHEAD_BYTES_MAX: Final = 2**30
-_SCRIPT_BYTES_MAX: Final = 2**20
 
 
 class StandInViews:
-    """Implements `Views`. `directory` is the batch's, and `shared` has the files that all items get. `stop` ends the
-    item in a slot."""
+    """Implements `Views`. `directory` is the batch's, which the replica sees at `seen_at`. `shared` has the files that
+    all items get, and `stop` ends the item in a slot."""
 
     is_mounted = takes_copies = False  # nothing would keep a copy from the network
 
     def __init__(
-        self, directory: Path, source: Source, each: BatchCommand, shared: Collection[str], stop: Callable[[int], None]
+        self,
+        directory: Path,
+        source: Source,
+        each: BatchCommand,
+        layout: Layout,
+        *,
+        seen_at: str,
+        shared: Collection[str],
+        stop: Callable[[int], None],
     ) -> None:
         self.directory, self._source, self._each, self._stop = directory, source, each, stop
+        self._seen_at, self._beyond = seen_at, Beyond(source, layout, seen_at)
         self._shared, self._lately = set(shared), set[str]()  # the latter were read by the last item
         self._needed: dict[int, set[str]] = {}  # by slot: what its item has lacked in earlier starts
         self._root = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
         self._trees: dict[int, Tree] = {}
         self._entries: dict[str, Entry] = {}
+        self._found: dict[str, Entry] = {}  # outside the project
         self._clean: set[int] = set()
         self._adopted: set[int] = set()
         self._stopping: dict[int, asyncio.TimerHandle] = {}
-        self._paths_in: dict[str, str] = {}  # by digest: a path of the user's machine that the content names
+        self._lookups: Lookups | None = None
+        with contextlib.suppress(OSError):
+            self._lookups = Lookups(self._root, seen_at)
+        self.has_models = self._lookups is not None
         self._shows_reads = False
 
     async def open(self) -> None:
@@ -82,6 +95,8 @@ class StandInViews:
         for slot, tree in self._trees.items():
             self._unwatch(slot)
             tree.watch.close()
+        if self._lookups is not None:
+            self._lookups.close()
         os.close(self._root)
 
     def path_of(self, slot: int) -> tuple[str, ...]:
@@ -89,6 +104,8 @@ class StandInViews:
 
     def start(self, slot: int, line: str) -> bool:
         self._trees[slot].watch.reset()
+        if self._lookups is not None:
+            self._lookups.begin(slot)
         if (file := self._trees[slot].watch.file) is not None:
             asyncio.get_running_loop().add_reader(file, self._on_events, slot)
         return False
@@ -112,14 +129,15 @@ class StandInViews:
         return {*self._shared, *self._lately, *self._needed.get(slot, ()), *given}
 
     def is_ready(self, slot: int, given: Collection[str]) -> bool:
-        return slot in self._clean and self._wanted(slot, given) == self._trees[slot].filled.keys()
+        is_whole = slot in self._clean and self._found.keys() <= self._trees[slot].entries.keys()
+        return is_whole and self._wanted(slot, given) == self._trees[slot].filled.keys()
 
     def _new_tree(self, slot: int) -> Tree:
         user = os.stat(batch_shell.USER, dir_fd=self._root, follow_symlinks=False)
         owner = None if user.st_uid == os.geteuid() else (user.st_uid, user.st_gid)
         if slot in self._trees:
             self._trees[slot].watch.close()
-        self._trees[slot] = Tree(self._root, self.path_of(slot)[0], owner)
+        self._trees[slot] = Tree(self._root, self.path_of(slot)[0], owner, seen_at=self._seen_at)
         return self._trees[slot]
 
     async def _fetch(self, paths: Iterable[str]) -> dict[str, Path | Refusal]:
@@ -143,6 +161,7 @@ class StandInViews:
             entries = dict(self._entries)
         self._clean.discard(slot)
         tree, wanted = self._trees[slot], self._wanted(slot, given)
+        entries |= {path: entry for path, entry in self._found.items() if path not in tree.entries}
         for path in wanted ^ tree.filled.keys():
             while path != "/" and (path in wanted or path in tree.filled or path not in tree.entries):
                 entries[path] = self._source.known_entry(path) or Entry(stat.S_IFDIR | 0o755)
@@ -157,7 +176,10 @@ class StandInViews:
     def is_untouched(self, slot: int) -> bool:
         self._unwatch(slot)
         (found := self._trees[slot].watch).read()
-        return found.is_complete and not (found.opened or found.changed)
+        looked = self._lookups.of(slot) if self._lookups else Looked(set(), set())
+        has_looked = any(not is_below(self._each.directory, path) for path in looked.in_view)
+        has_looked = has_looked or any(map(self._beyond.is_users, looked.on_node))
+        return found.is_complete and not (found.opened or found.changed or found.listed or has_looked)
 
     async def leave(self, slot: int, item: str, given: Collection[str]) -> bool:
         tree, is_adopted = self._trees[slot], slot in self._adopted
@@ -172,48 +194,52 @@ class StandInViews:
                 path: found.name for path, found in (await self._fetch(full)).items() if isinstance(found, Path)
             }
         lacking = await self._fetch([path for path in use.opened if self._lacks(tree, path)])
-        refusals = {path: found for path, found in lacking.items() if isinstance(found, Refusal)}
-        if lacking and not refusals and self._each.at_most_once:
-            what = f"it needs {posixpath.relpath(min(lacking), self._each.directory)}, and may not start again"
-            refusals[min(lacking)] = Refusal(batch_files.NO_TRUE_VIEW, what)
-        starts_again = bool(lacking) and not refusals
+        refusals = [found for found in lacking.values() if isinstance(found, Refusal)]
+        looked, missed = (
+            await self._looked(slot, (use.opened & tree.filled.keys()) - {*given} | (use.opened & self._shared)),
+            {},
+        )
+        try:
+            missed = await self._beyond.missed(looked, use.listed & tree.entries.keys(), tree.entries)
+        except Refused as error:
+            refusals.append(error.refusal)
+        self._found |= missed
+        if self._each.at_most_once:
+            needed = [*lacking, *(path for path, entry in missed.items() if not stat.S_ISDIR(entry.mode))]
+            refusals += (
+                Refusal(batch_files.NO_TRUE_VIEW, f"it needs {path}, and may not start again") for path in needed
+            )
+        starts_again = bool(lacking or missed) and not (refusals or self._each.at_most_once)
         self._needed[slot] = self._needed.get(slot, set()) | lacking.keys() if starts_again else set()
         if not starts_again:
             self._lately = (use.opened & tree.filled.keys()).difference(given, use.written, use.deleted)
-            refusals |= await blocking(self._paths_named, tree, (use.opened & self._shared) | self._lately)
-        await blocking(self._take, tree, use, item, refusals)
+        await blocking(self._take, tree, use, item, looked, refusals)
         if not is_adopted:
             self._clean.add(slot)
         return not starts_again
 
-    def _paths_named(self, tree: Tree, paths: Iterable[str]) -> dict[str, Refusal]:
-        """Finds the files that name a place of the user's machine. Nothing shows whether the item looked there."""
-        places = "|".join(re.escape(place) for place in (self._each.directory, self._each.home) if len(place) > 1)
-        found = {}
-        for path in (path for path in paths if path in tree.filled and tree.entries[path].size <= _SCRIPT_BYTES_MAX):
-            if (digest := tree.filled[path]) not in self._paths_in and (self._source.directory / digest).exists():
-                text = os.fsdecode((self._source.directory / digest).read_bytes())
-                above = r"|\.\./|~/" if posixpath.dirname(path) == self._each.directory else ""
-                named = re.search(rf"""(?m)^[^#\n]*?(?<![\w./])(({places or "(?!)"}{above})[^\s'"`;,)]*)""", text)
-                self._paths_in[digest] = named[1][:200] if named and "\0" not in text else ""
-            if (place := self._paths_in.get(digest)) and not self._has(tree, place):
-                what = f"{posixpath.basename(path)} names {place}, which its node cannot show"
-                found[path] = Refusal(batch_files.NO_TRUE_VIEW, what)
-        return found
+    async def _looked(self, slot: int, scripts: Collection[str]) -> Looked:
+        if self._lookups is not None:
+            return Looked(*map(set, self._lookups.of(slot)))  # other items go on adding to it
+        contents = {
+            path: self._source.directory / self._trees[slot].filled[path]
+            for path in scripts
+            if path in self._trees[slot].filled
+        }
+        return await blocking(self._beyond.named_in, contents)
 
-    def _has(self, tree: Tree, place: str) -> bool:
-        """Returns whether a path that begins with `..` or `~` leads into a directory that the tree has whole."""
-        path = posixpath.normpath(
-            re.sub("^~", lambda _: self._each.home, place) if place[0] == "~" else f"{self._each.directory}/{place}"
-        )
-        return place[0] != "/" and (path in tree.entries or posixpath.dirname(path) in self._source.known.listings)
+    def _take(self, tree: Tree, use: Use, item: str, looked: Looked, refusals: Iterable[Refusal]) -> None:
 
-    def _take(self, tree: Tree, use: Use, item: str, refusals: dict[str, Refusal]) -> None:
-        states = [(path, tree.entries[path].stamp if path in tree.entries else facts.ABSENT) for path in use.written]
-        states += ((path, tree.entries[path].stamp) for path in use.deleted)
+        def is_directory(path: str) -> bool:
+            return path in tree.entries and stat.S_ISDIR(tree.entries[path].mode)
+
+        tested = (path for path in looked.in_view if is_directory(posixpath.dirname(path)) and not is_directory(path))
+        paths = (*use.written, *use.deleted, *(tested if self._lookups else ()))
+        states = [(path, tree.entries[path].stamp if path in tree.entries else facts.ABSENT) for path in paths]
         states += ((path, tree.filled[path]) for path in use.opened & tree.filled.keys())
         states += ((path, DELETED) for path in use.deleted)
-        states += ((path, refused(refusal)) for path, refusal in refusals.items())
+        states += ((path, LISTED) for path in use.listed)
+        states += (("", refused(refusal)) for refusal in refusals)
         with entered(self._root, item) as place:
             remove(place, WORK)
             with entered(place, WORK, make=True) as work:
@@ -224,3 +250,5 @@ class StandInViews:
     async def adopt(self, slot: int) -> None:
         self._new_tree(slot).entries = dict(self._entries)
         self._adopted.add(slot)
+        if self._lookups is not None:
+            self._lookups.begin(slot)

@@ -18,18 +18,20 @@ from cloudless.batch.core.facts import Entry
 
 
 class Use(NamedTuple):
-    """Lists the files whose content an item has needed, the entries that it has made or changed, and those that it
-    has removed."""
+    """Lists the files whose content an item has needed, the entries that it has made or changed, those that it
+    has removed, and the directories that it has listed."""
 
     opened: set[str]
     written: list[str]
     deleted: list[str]
+    listed: set[str]
 
 
 class Tree:
     """The tree is the directory `name` in `parent`. `owner` is that of the replica's files, if it is not the agent."""
 
-    def __init__(self, parent: int, name: str, owner: tuple[int, int] | None) -> None:
+    def __init__(self, parent: int, name: str, owner: tuple[int, int] | None, *, seen_at: str) -> None:
+        self._root = f"{seen_at}/{name}"
         self._parent, self._name, self._owner = parent, name, owner
         self.entries: dict[str, Entry] = {}
         self.filled: dict[str, str] = {}  # the digests of the files that have their content
@@ -62,7 +64,7 @@ class Tree:
             os.unlink(name, dir_fd=directory)
         self.filled.pop(path, None)
         if stat.S_ISLNK(entry.mode):
-            os.symlink(_target_in_view(path, entry), name, dir_fd=directory)
+            os.symlink(self._target(entry), name, dir_fd=directory)
             return
         with open(os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=directory), "wb") as file:
             if content is not None:
@@ -72,6 +74,10 @@ class Tree:
             file.truncate(entry.size)
             self._give(file.fileno(), entry)
             self._inodes[os.fstat(file.fileno()).st_ino] = path
+
+    def _target(self, entry: Entry) -> str:
+        """Returns a link's target, which for an absolute one leads to the user's file and not the node's."""
+        return self._root + entry.target if entry.target.startswith("/") else entry.target
 
     def _give(self, file: int, entry: Entry) -> None:
         if self._owner is not None:
@@ -95,7 +101,7 @@ class Tree:
             return False
         if stat.S_ISLNK(entry.mode):
             with self._beside(path) as (directory, name):
-                return os.readlink(name, dir_fd=directory) == _target_in_view(path, entry)
+                return os.readlink(name, dir_fd=directory) == self._target(entry)
         is_same_file = status.st_size == entry.size and is_same_time(status.st_mtime_ns, entry.mtime_ns)
         return stat.S_IMODE(status.st_mode) == mode_in_view(entry) and (stat.S_ISDIR(entry.mode) or is_same_file)
 
@@ -103,7 +109,7 @@ class Tree:
         """Returns what the item has done. Raises InvalidArgument for too many files."""
         watch = self.watch
         watch.read()
-        opened, changed = set(watch.opened), set(watch.changed)
+        opened, changed, listed = set(watch.opened), set(watch.changed), watch.listed - {"/"}
         found = {path: status for path in changed if (status := self._status(path)) is not None}
         tops = [path for path, status in found.items() if stat.S_ISDIR(status.st_mode)] if watch.is_complete else [""]
         for top in tops:
@@ -124,7 +130,7 @@ class Tree:
             path for path in changed & self.entries.keys() if kinds.get(path) != stat.S_IFMT(self.entries[path].mode)
         ]
         files = {path for path in opened & self.entries.keys() if stat.S_ISREG(self.entries[path].mode)}
-        return Use(files, written, sorted(deleted))
+        return Use(files, written, sorted(deleted), listed)
 
     def take(self, use: Use, work: int) -> None:
         """Moves what the item has written to `work`, and puts stand-ins for what the project has there."""
@@ -182,8 +188,3 @@ def mode_in_view(entry: Entry) -> int:
 def is_same_time(found_ns: int, given_ns: int) -> bool:
     """Some file systems keep only the seconds of a time."""
     return found_ns in (given_ns, given_ns - given_ns % 10**9)
-
-
-def _target_in_view(path: str, entry: Entry) -> str:
-    """Returns a link's target, which for an absolute one leads to the user's file and not the node's."""
-    return posixpath.relpath(entry.target, posixpath.dirname(path)) if entry.target.startswith("/") else entry.target

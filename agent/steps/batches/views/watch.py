@@ -12,7 +12,7 @@ from typing import Final
 from cloudless.host import inotify
 
 UNREAD_NS: Final = 10**9  # the time of access that a file gets
-_OPENED, _IS_DIRECTORY = 0x20, 0x4000_0000
+_ACCESSED, _OPENED, _IS_DIRECTORY = 0x1, 0x20, 0x4000_0000
 
 
 class Watch:
@@ -24,6 +24,7 @@ class Watch:
         self.is_working, self.is_complete = self._inotify is not None, False
         self.opened: set[str] = set()
         self.changed: set[str] = set()
+        self.listed: set[str] = set()
 
     @property
     def file(self) -> int | None:
@@ -35,7 +36,7 @@ class Watch:
 
     def add(self, directory: int, path: str) -> None:
         if self._inotify is not None:
-            mask = _OPENED | inotify.MODIFIED | inotify.ENTRIES_CHANGED
+            mask = _ACCESSED | _OPENED | inotify.MODIFIED | inotify.ENTRIES_CHANGED
             watch = self._inotify.add(Path(f"/proc/self/fd/{directory}"), mask)
             self._directories[watch] = path
             self.is_working &= watch >= 0
@@ -44,6 +45,8 @@ class Watch:
         for watch, mask, name in self._inotify.events() if self._inotify else ():
             if mask & inotify.OVERFLOW:
                 self.is_complete = False
+            elif mask & _ACCESSED:
+                self.listed.update([self._directories[watch]] if not name and watch in self._directories else [])
             elif watch in self._directories and name:
                 path = posixpath.join(self._directories[watch], name)
                 if not mask & _OPENED:
@@ -53,7 +56,7 @@ class Watch:
 
     def reset(self) -> None:
         self.read()
-        self.opened, self.changed, self.is_complete = set(), set(), self.is_working
+        self.opened, self.changed, self.listed, self.is_complete = set(), set(), set(), self.is_working
 
 
 def shows_reads(directory: Path) -> bool:

@@ -113,8 +113,13 @@ async def test_paths_are_the_users_own(node):
 @only_stand_ins
 @pytest.mark.parametrize("script", ["realpath input >where", "test -e HOME/diary", "sh job.sh"])
 async def test_an_item_that_may_notice_the_copy_is_left_to_other_nodes(node, script):
-    Path("job.sh").write_text("test -e ../diary || rm input")
+    Path("job.sh").write_text(f"test -e {Path.home()}/diary || rm input")
     assert (await run(node, script.replace("HOME", str(Path.home()))))[0].code == "NoTrueView"
+
+
+async def test_an_item_finds_a_file_outside_the_project(node):
+    Path("job.sh").write_text("cat ../diary; ls ..")
+    assert (await run(node, "sh job.sh"))[1] == {"stdout": "diarydiary\nproject\n"}
 
 
 @only_mounted

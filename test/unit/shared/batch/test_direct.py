@@ -10,9 +10,9 @@ from unittest import mock
 import pytest
 
 from cloudless.batch.core.artifacts import PART_BYTES, Span
+from cloudless.batch.files.contents import Catalogue, Content, Extent
 from cloudless.batch.inbox import Inbox
 from cloudless.batch.transfer import direct
-from cloudless.batch.transfer.contents import Catalogue, Content, Extent
 from cloudless.batch.transfer.direct import Answer, Request
 from cloudless.batch.transfer.relay import PARTS_AHEAD, Relay
 from cloudless.errors import InvalidArgument, ResourceExhausted

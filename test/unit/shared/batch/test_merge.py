@@ -12,13 +12,13 @@ from hypothesis import strategies as st
 from cloudless.archive.tarstream import END, BadArchive, Entry, Kind, header, padding
 from cloudless.batch.core.batch_files import Notes, notes_of
 from cloudless.batch.files import named, trees, view
+from cloudless.batch.files.contents import Catalogue
 from cloudless.batch.items.inputs import Input
 from cloudless.batch.outputs import merge_log
 from cloudless.batch.outputs.merge import Merger
 from cloudless.batch.outputs.merge_journal import MergeJournal
 from cloudless.batch.outputs.received import receive
 from cloudless.batch.pages import Planned
-from cloudless.batch.transfer.contents import Catalogue
 from cloudless.errors import FailedPrecondition
 
 GOLDEN = Path(__file__).parents[3] / "golden" / "map-merge-journal-1.jsonl"
@@ -105,7 +105,7 @@ def test_two_items_that_write_to_one_path_conflict_until_the_later_one_has_seen_
         call.merge("a", {"files/log": "a"})
         assert refusal(call, "b", {"files/log": "b"}) == refusal(call, "b", {"files/log/below": "b"}) == "Conflict"
         assert refusal(call, "mine", {"files/log": "a"}) == "SameFile"  # it may have appended that
-        call.merger.renew()
+        call.project.renew()
         call.merge("mine", {"files/log": "a"})
     with closing(Call()) as call:
         call.merge("b", {"files/log": "ab"})

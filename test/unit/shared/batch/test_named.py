@@ -9,8 +9,8 @@ from cloudless.batch.core.artifacts import Span
 from cloudless.batch.core.facts import CONTENT, ENTRY, LISTING, TREE, Facts, Question
 from cloudless.batch.core.invocation import Invoker
 from cloudless.batch.files import access, answers, named, view
+from cloudless.batch.files.contents import Catalogue
 from cloudless.batch.items.inputs import Input, inputs_of
-from cloudless.batch.transfer.contents import Catalogue
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import InvalidArgument
 

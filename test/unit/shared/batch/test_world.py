@@ -14,6 +14,7 @@ from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.batches import environment, locales
 from cloudless.batch import world
 from cloudless.batch.model import MapOptions
+from cloudless.core.batch_variables import SHELL_LINE
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import InvalidArgument
 from cloudless.host.files import opened
@@ -40,7 +41,7 @@ def item(tmp_path, monkeypatch):
         with opened(root, os.O_RDONLY) as descriptor:
             asyncio.run(made.install(descriptor, Mock()))
         variables = {"PATH": "/usr/bin:/bin", batch_shell.DIRECTORY_VARIABLE: root, **sealed, **has, **each.env}
-        command = ["sh", "-c", "\n".join([*made.shell_lines(), script])]
+        command = ["sh", "-c", "\n".join([SHELL_LINE, *made.shell_lines(), script])]
         return subprocess.run(command, env=variables, check=True, stdout=subprocess.PIPE).stdout
 
     return run

@@ -12,6 +12,7 @@ from types import SimpleNamespace
 import distributed
 import pytest
 
+from cloudless.batch.core.facts import Entry
 from cloudless.dask import caller_files, pieces
 from cloudless.dask.caller_files import CallerFiles
 from cloudless.dask.scheduler import Scheduler
@@ -106,7 +107,7 @@ def test_changes_beyond_the_limit_are_named_and_not_fetched(tmp_path, monkeypatc
     (tmp_path / "small").write_text("1")
     files.compare()
     assert (files.has_news(), fetched(files, "a")) == (True, (["small"], []))
-    assert "earlier state of large" in notes[0]
+    assert "may not find large" in notes[0]
 
 
 @pytest.mark.parametrize("has_failed", [False, True])
@@ -120,3 +121,17 @@ def test_the_result_of_a_worker_adds_files_and_brings_back_none_that_was_sent(tm
     rest = {"kept": "", ".hidden/new": str(source)} | ({"consumed": str(source)} if has_failed else {})
     files.put_rest("a", rest, has_failed=has_failed)
     assert tree(root) == {"kept": "1", ".hidden/new": "1"}
+
+
+@pytest.mark.parametrize("fits", [True, False])
+def test_no_worker_keeps_an_earlier_content_of_a_file_that_it_has_read(tmp_path, monkeypatch, fits):
+    monkeypatch.setattr(caller_files, "SHARED_BYTES_MAX", 100 * fits)
+    (tmp_path / "project").mkdir()
+    (far := tmp_path / "far").write_text("1")
+    files, sent = files_of(tmp_path / "project", []), {str(far): Entry(0o100644, 1, far.stat().st_mtime_ns)}
+    files.sent = lambda: sent
+    far.write_text("22")
+    files.compare()
+    files.begin("a")
+    (piece,) = map(pieces.Piece._make, files.get("a"))
+    assert (piece.path, piece.data, bool(piece.mode)) == (b"../far", b"22" * fits, fits)

@@ -53,7 +53,7 @@ def verdict(arch, name_or_number, *arguments, unix_sockets=True):
 
 
 # From 452 on, all architectures share their numbers, and libseccomp 2.5 does not know them.
-NUMBERS = seccomp.DENIED | seccomp.ABSENT | seccomp.CHECKED | seccomp.BROKERED | seccomp.UNTRANSLATED
+NUMBERS = seccomp.DENIED | seccomp.ABSENT | seccomp.CHECKED | seccomp.BROKERED | seccomp.UNTRANSLATED | seccomp.LOOKUPS
 
 
 @pytest.mark.parametrize("name", sorted(name for name, numbers in NUMBERS.items() if numbers[0] < 452))

@@ -1,0 +1,78 @@
+"""Finds what an item with stand-ins has missed beyond its copy of the project.
+
+Where the node reports lookups, the client is asked whether the user has those paths. Elsewhere, only the text of the
+files that the item has read can tell.
+"""
+
+import os
+import posixpath
+import re
+import sys
+from collections.abc import Collection, Mapping
+from pathlib import Path
+from typing import Final
+
+from cloudless.agent.steps.batches.views.lookups import Looked
+from cloudless.agent.steps.batches.views.source import Refused, Source
+from cloudless.batch.core.batch_files import NO_TRUE_VIEW
+from cloudless.batch.core.facts import Entry, Layout, Refusal, is_below
+
+_SCRIPT_BYTES_MAX: Final = 2**20
+
+
+class Beyond:
+    """`seen_at` is the path at which the replica sees the batch's directory."""
+
+    def __init__(self, source: Source, layout: Layout, seen_at: str) -> None:
+        self._source, self._layout, self._seen_at = source, layout, seen_at
+        self._places = tuple(f"{place}/" for place in (*layout.places, *layout.required))
+        self._texts: dict[str, list[str]] = {}  # by digest: the paths that a content names
+
+    def is_users(self, path: str) -> bool:
+        """Returns whether a path on the node may mean one of the user's, and does not just lead to the batch's own."""
+        leads_there = any(is_below(own, path) for own in (self._seen_at, sys.base_prefix))
+        return path.startswith(self._places) and not leads_there
+
+    def is_known(self, path: str) -> bool:
+        """Returns whether the copy shows the truth about a path."""
+        directory, name = posixpath.split(path)
+        if (listing := self._source.known.listings.get(directory)) is not None:
+            return name not in listing or not listing[name].target
+        if is_below(self._layout.directory, path) or not path.startswith(self._places):
+            return True
+        return (
+            self.is_known(directory) and directory.startswith(self._places) and not self._source.known_entry(directory)
+        )
+
+    async def missed(self, looked: Looked, listed: Collection[str], has: Collection[str]) -> dict[str, Entry]:
+        """Returns the user's entries that the item has looked for, other than those that its view `has`. Raises Refused
+        for an absolute path, which no copy can show."""
+        for path in filter(self.is_users, sorted(looked.on_node)):
+            # One name may be lacking: the item may have tried to create it. Not so in the batch's directory, which can
+            # be the node's /tmp.
+            lacking_max = 0 if is_below(path, self._seen_at) else 1
+            if (await self._source.way(path)).lacking <= lacking_max:
+                raise Refused(Refusal(NO_TRUE_VIEW, f"it looked for {path[:200]}, which its node cannot show"))
+        found: dict[str, Entry] = {}
+        for path in (path for path in looked.in_view if path not in has and not self.is_known(path)):
+            found |= (await self._source.way(path)).entries
+        for path in (path for path in listed if path not in self._source.known.listings):
+            for name in await self._source.listing(path):
+                if entry := await self._source.entry(inner := posixpath.join(path, name)):
+                    found[inner] = entry
+        return {path: entry for path, entry in found.items() if path not in has}
+
+    def named_in(self, files: Mapping[str, Path]) -> Looked:
+        """Returns the paths that stand in small text files, as if the item had looked them up. It blocks."""
+        looked, layout = Looked(set(), set()), self._layout
+        for path, content in files.items():
+            if content.name not in self._texts and content.exists() and content.stat().st_size <= _SCRIPT_BYTES_MAX:
+                code = "" if "\0" in (text := os.fsdecode(content.read_bytes())) else re.sub(r"(?m)^\s*#.*", "", text)
+                self._texts[content.name] = re.findall(r"(?<![\w./:}])(?:~|\.\.)?/[\w.][^\s'\"`;,)$]*", code)[:100]
+            for word in self._texts.get(content.name, ()):
+                if word[0] == "/":
+                    looked.on_node.add(posixpath.normpath(word))
+                else:
+                    starts = (layout.home,) if word[0] == "~" else (layout.directory, posixpath.dirname(path))
+                    looked.in_view.update(posixpath.normpath(f"{start}/{word.lstrip('~')}") for start in starts)
+        return looked
