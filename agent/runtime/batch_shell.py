@@ -36,6 +36,7 @@ DONE: Final = "done"
 USER: Final = "user"  # an empty file of the loop, whose owner is the user that items run as
 VIEW: Final = "view"  # with the number of a slot, the directory of its stand-ins
 LOOKUPS: Final = "lookups"  # a pipe with the paths that items look up, if the runtime can tell
+ANSWERS: Final = "answers"  # a pipe with the numbers of the lookups that may go on
 STRAYS: Final = "strays"
 INTERRUPTED: Final = "interrupted"  # the status of an item that ran when the container ended
 
@@ -65,7 +66,7 @@ list_strays() {
     for left in "$place"/*; do
       case "$left" in /dev | /etc | /proc | /run | /sys | /tmp | /var | "$HOME") continue ;; esac
       case "${left##*/}" in i[0-9]*-*-* | view[0-9]* | queue* | done | spares | cache | user) continue ;; esac
-      case "${left##*/}" in cloudless | lookups | world | bin | packages | programs) continue ;; esac
+      case "${left##*/}" in cloudless | lookups | answers | world | bin | packages | programs) continue ;; esac
       case "$present" in
       *" $left "*) [ "$left" -nt "$item/status" ] ;;
       *) [ -O "$left" ] && [ ! "$left" -ot "$item/status" ] ;;

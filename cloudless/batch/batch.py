@@ -130,9 +130,13 @@ def run(
             note=observer.note,
             supply=supply,
         )
-        merger = None if merged is None else Merger(merged, project, sent.named, options.existing)
+        numbers = {item.name: item.number for item in items}
+        merger = None if merged is None else Merger(merged, project, sent.named, options.existing, numbers)
         collector = Collector(remote, stored, merger, summary, observer, project=project, own_nodes=own)
         stack.callback(collector.close)
+        if merged is not None and any(plan.item.name in merged.conflicted for plan in planned):
+            collector.is_in_order = True
+            observer.note("note: items of this command depend on each other, so they run one by one")
         batch = Driver(remote, supply, submitter, collector, summary, observer, options, planned=planned, known=known)
         if stored is not None:
             _note_other_batch(send, namespace, stored.journal.batch if stored.journal.batch != name else "", observer)

@@ -198,10 +198,13 @@ class Driver:
             held, self._held = self._held, []
             self._take(held)
             return
-        self._supply.answers.project.renew()
-        self._submitter.forget()
+        self._renew()
         self._todo.extend(self._next_round)
         self._next_round = []
+
+    def _renew(self) -> None:
+        self._supply.answers.project.renew()
+        self._submitter.forget()
 
     def _see_first_items(self, nodes: NodeWatch) -> None:
         """Stays until the first items have opened what their script needs, so that this can be sent for the others."""
@@ -246,6 +249,8 @@ class Driver:
     def _allowance(self) -> int:
         """Returns how many items may be sent now. Nodes start whatever was sent, so --halt sends an item only for a
         free slot, or for short items, as many as end in half a second."""
+        if self._collector.is_in_order:
+            return int(len(self._todo) + len(self._next_round) == len(self._open) and not self._summary.halted)
         if self._halt is None:
             return len(self._todo)
         if (now_s := time.monotonic()) >= self._slots_due_s:
@@ -269,6 +274,9 @@ class Driver:
         """Submits the next page of items if that is possible, and returns whether it did."""
         if not self._todo or self._waits_for_room or len(self._pages) >= PAGES_MAX or not (count := self._allowance()):
             return False
+        if self._collector.is_in_order and self._supply.answers.project.has_changes:
+            self._renew()
+            self._collector.begin_turn()
         if not self._submitter.is_defined:
             self._submitter.define()
         self._supply.announce()

@@ -16,10 +16,11 @@ _IN_ENVIRONMENT: Final = re.compile(r"/(packages|programs)/")
 _BY_CODE: Final = {
     merge.EXISTS: "--overwrite lets items replace or delete files that you have; "
     "with --keep those stay, and an item still fails if it would lose its input",
-    merge.CONFLICT: "items do not see each other's files; "
-    "the same command runs the failed ones on what is here now, and -N gives one item several inputs",
-    merge.SAME: "instead of appending to one file, print, and collect with -k",
-    merge.LISTED: "items do not see each other's files; -N gives one item all inputs, in their order",
+    **dict.fromkeys(
+        merge.BETWEEN_ITEMS,
+        "these items depend on each other; after `cloudlessctl map --undo`, the same command runs them one by one",
+    ),
+    merge.CONFLICT: "the same command runs the failed items on what is here now",
     merge.UNSEEN: "move your file away, or show it to items with --include",
     merge.OUTSIDE: "if the command may write there, name the directory with --include",
     batch_files.FILE_NOT_SENT: "--exclude hides a file from items, and `cloudlessctl node own` makes a node your own",

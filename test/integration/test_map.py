@@ -24,6 +24,7 @@ from cloudless.dev.processes import with_arguments
 from cloudless.discovery.source import multicast_source
 from cloudless.errors import FailedPrecondition
 from cloudless.testing.fabric import BOX
+from cloudless.testing.map_cases import tree_of
 from cloudless.testing.waiting import until
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("map"), pytest.mark.timeout(600)]
@@ -150,9 +151,53 @@ def test_a_script_that_goes_on_without_a_program_of_this_machine_is_not_done(poo
 def test_items_may_write_the_same_file_but_not_append_the_same_line(pool):
     command = ("--merge", "-l", "node=server", "--")
     pool.map(*command, "echo same >settings; touch {}", stdin="a\nb\nc")
-    assert "may have appended to log" in pool.map(*command, "echo same >>log # {}", stdin="a\nb\nc", status=1)[1]
-    pool.map(*command, "echo same >>log # {}", stdin="a\nb\nc")
-    assert (Path("settings").read_text(), Path("log").read_text()) == ("same\n", "same\n" * 3)
+    pool.map(*command, "touch {} 2>>errors", stdin="d\ne\nf")
+    assert "depend on each other" in pool.map(*command, "echo same >>log # {}", stdin="a\nb\nc", status=1)[1]
+    assert Path("settings").read_text() == "same\n"
+
+
+@pytest.mark.parametrize(
+    ("node", "script"),
+    [
+        ("server", "echo {} >>log"),
+        ("server", "if [ -e seen ]; then echo dup; else : >seen; echo first; fi >{}.verdict"),
+        ("phone", "if [ -e a.out ]; then echo saw; fi >{}.saw; echo {} >{}.out"),
+    ],
+    ids=["append", "marker", "test"],
+)
+def test_items_that_depend_on_each_other_end_as_the_loop_does_or_not_at_all(pool, node, script):
+    for name in ("loop", "pool"):
+        Path(name).mkdir()
+    for name in "abc":
+        subprocess.run(["sh", "-c", script.replace("{}", name)], cwd="loop", check=True)
+    command = ("--merge", "-j3", "-l", f"node={node}", "--", f"[ {{}} != a ] || sleep 1; {script}", ":::", *"abc")
+    for _ in range(2):
+        assert "map --undo" in pool.map(*command, cwd="pool", status=1)[1]
+    while pool.run("--undo", cwd="pool").returncode == 0:
+        pass
+    pool.map(*command, cwd="pool")
+    assert tree_of(Path("pool")) == tree_of(Path("loop"))
+
+
+def test_a_process_gets_a_file_while_it_waits_and_so_runs_once(pool):
+    Path("job.py").write_text(
+        "import socket, sys\n"
+        "socket.create_connection(('127.0.0.1', int(sys.argv[1])), 5).close()\n"
+        "print(open('se' + 'ttings').read())\n"
+    )
+    Path("settings").write_text("late")
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        out, _ = pool.map("-l", "node=phone", "--", "python", "job.py", stdin=str(server.getsockname()[1]))
+        assert (out, connections_to(server)) == ("late\n", 1)
+
+
+def connections_to(server):
+    server.setblocking(False)
+    heard = 0
+    with contextlib.suppress(BlockingIOError):
+        while server.accept()[0].close() is None:
+            heard += 1
+    return heard
 
 
 @pytest.mark.parametrize("flags", [(), ("--no-direct",)], ids=["direct", "relayed"])
@@ -165,6 +210,11 @@ def test_a_lent_node_gets_only_what_is_named_or_an_own_machine_has_read(pool, re
     lent = (*flags, "-l", "node=laptop", "--", "sh", "job.sh")
     out, said = pool.map("hidden", "plain", *lent, status=1)
     assert (out, "--include .env sends it" in said, "--include table sends it" in said) == ("", True, True)
+    (beside := Path("..", f"{Path.cwd().name}-beside")).write_text("x")
+    probe = ("-l", "node=laptop", "--", "n=beside; stat -c %s $PWD-$n # {}")
+    assert f"--include {beside} sends it" in pool.map(*probe, stdin="x", status=1)[1].replace(
+        str(Path.cwd().parent), ".."
+    )
     assert pool.map("hidden", "--include", ".env", *lent)[0] == "key"
     assert pool.map("hidden", "plain", "-k", *flags, "--", "sh", "job.sh")[0] == "keyrows"
 
@@ -197,11 +247,7 @@ def test_a_slow_item_is_copied_but_a_server_hears_from_it_once(pool, uses_networ
         host, port = server.getsockname()
         command = ("-j", "1", "--", "python", "job.py", "{}", host * uses_network, str(port))
         out, _ = pool.map(*command, stdin="slow\n" + "".join(f"{each}\n" for each in range(12)))
-        server.setblocking(False)
-        heard = 0
-        with contextlib.suppress(BlockingIOError):
-            while server.accept()[0].close() is None:
-                heard += 1
+        heard = connections_to(server)
     assert (out, heard) == (("first\n", 1) if uses_network else ("copy\n", 0))
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import random
 import subprocess
 import tempfile
@@ -30,6 +31,7 @@ def parallel(*arguments: str, stdin: bytes = b"", cwd: Path | None = None) -> su
     home = Path(tempfile.gettempdir(), "cloudless-test-parallel")  # it measures the longest command line once
     home.mkdir(exist_ok=True)
     environment = {"HOME": str(home), "PATH": "/usr/bin:/bin", "PARALLEL_SHELL": "/bin/sh", "LC_ALL": "C"}
+    environment["TZ"] = os.environ.get("TZ", ":/etc/localtime")
     command = ["parallel", "--will-cite", *arguments]
     return subprocess.run(command, input=stdin, cwd=cwd, env=environment, capture_output=True, timeout=120, check=False)
 

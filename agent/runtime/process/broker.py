@@ -8,6 +8,7 @@ The launch record selects what it does:
     sockets    directories below which the program may connect to Unix sockets; all others are refused
     loopback   `ADDRESS:BELOW:OFFSET`: listeners move to this address, and ports below BELOW rise by OFFSET
     lookups    a pipe that gets each path that the program looks up, unless it begins as one in `unreported`
+    views      how those paths begin whose file may be still to come; a call for one waits for its id in `answers`
 
 Arguments are copied once, and the broker acts on its copy, because another thread may change the program's memory. A
 call is passed on to the kernel only where Landlock checks it too, or under proot, which is no sandbox anyway.
@@ -166,45 +167,72 @@ class _Broker:
         self._waiting: set[int] = set()
         self._lookups = {int(n): int(at) for n, _, at in (c.partition(":") for c in record.get("lookup_call", []))}
         self._unreported = tuple(map(os.fsencode, record.get("unreported", [])))
-        self._pipe = _open_pipe(one(record, "lookups")) if self._lookups else -1
+        self._need_content, self._views = (
+            set(map(int, record.get("content_call", []))),
+            os.fsencode(one(record, "views")),
+        )
+        self._answers = _open_pipe(one(record, "answers")) if self._lookups else -1
+        self._pipe = _open_pipe(one(record, "lookups")) if self._answers >= 0 else -1
+        self._held: dict[int, _Call] = {}
 
     def run(self) -> None:
         """Answers the program's intercepted system calls until the notification descriptor closes."""
         poller = select.poll()
         poller.register(self._listener, select.POLLIN)
-        while poller.poll()[0][1] & select.POLLIN:
+        if self._pipe >= 0:
+            poller.register(self._answers, select.POLLIN)
+        while (ready := dict(poller.poll())).get(self._listener, select.POLLIN) & select.POLLIN:
+            if self._answers in ready:
+                self._release()
+            if self._listener not in ready:
+                continue
             notification = bytearray(_NOTIFICATION.size)
             try:
                 fcntl.ioctl(self._listener, _RECEIVE, notification)
             except OSError:  # the caller was interrupted
                 continue
             call = _Call(self._listener, notification)
-            try:
-                if call.number in self._lookups:
-                    self._report(call, self._lookups[call.number])
-                if call.number not in self._names:
-                    call.answer(None)
-                elif self._names[call.number] == "connect":
-                    self._connect(call)
-                else:
-                    call.answer(self._perform(self._names[call.number], call))
-            except OSError as error:
-                call.answer(-(error.errno or errno.EIO))
-            except ValueError, IndexError, OverflowError, RuntimeError, MemoryError:  # it must outlive any one call
-                call.answer(-errno.EINVAL)
+            if call.number in self._lookups and self._report(call, self._lookups[call.number]):
+                self._held[call.id] = call
+            else:
+                self._handle(call)
 
-    def _report(self, call: _Call, at: int) -> None:
-        """Writes the absolute form of the path in that argument to the pipe, and waits while that is full."""
-        if not (path := call.path(at, select.PIPE_BUF)) or path.startswith(self._unreported):
-            return
+    def _handle(self, call: _Call) -> None:
         try:
+            if call.number not in self._names:
+                call.answer(None)
+            elif self._names[call.number] == "connect":
+                self._connect(call)
+            else:
+                call.answer(self._perform(self._names[call.number], call))
+        except OSError as error:
+            call.answer(-(error.errno or errno.EIO))
+        except ValueError, IndexError, OverflowError, RuntimeError, MemoryError:  # it must outlive any one call
+            call.answer(-errno.EINVAL)
+
+    def _release(self) -> None:
+        """Lets the held calls go on that the agent names. A new agent names all, with 0."""
+        for word in os.read(self._answers, 2**16).split():
+            for number in [number for number in self._held if word in (b"0", b"%d" % number)]:
+                self._handle(self._held.pop(number))
+
+    def _report(self, call: _Call, at: int) -> bool:
+        """Writes `ID NEEDS_CONTENT PATH` for the path in that argument to the pipe, and waits while that is full.
+        Returns whether the call has to wait; otherwise its id is 0."""
+        try:
+            if not (path := call.path(at, select.PIPE_BUF)) or path.startswith(self._unreported):
+                return False
             if not path.startswith(b"/"):
                 start = b"fd/%d" % call.integer(0) if at and call.integer(0) >= 0 else b"cwd"
                 path = os.readlink(b"/proc/%d/%s" % (call.thread, start)) + b"/" + path
-            if not (path := os.path.normpath(path)).startswith(self._unreported):
-                os.write(self._pipe, path + b"\0")
-        except OSError:  # the call itself fails for a bad descriptor
-            return
+            if (path := os.path.normpath(path)).startswith(self._unreported):
+                return False
+            needs_content = call.number in self._need_content
+            waits = path.startswith(self._views) and (needs_content or not os.path.exists(path))
+            os.write(self._pipe, b"%d %d %s\0" % (call.id if waits else 0, needs_content, path))
+        except OSError, ValueError, OverflowError:  # the call itself fails for a bad descriptor or address
+            return False
+        return waits
 
     def _perform(self, name: str, call: _Call) -> int | None:
         """Performs a call other than connect, and returns its result; None leaves it to the kernel."""

@@ -245,6 +245,7 @@ def broker_fields(arch: str, calls: Iterable[str], *, reports: bool = False) -> 
         "broker_call": [f"{name}:{number}" for name, number in numbers.items()],
         # With the argument that has the path. Before it, there may be a directory.
         "lookup_call": [f"{number}:{int(name.startswith(_WITH_DIRECTORY))}" for name, number in reported.items()],
+        "content_call": [str(number) for name, number in reported.items() if name.startswith(("open", "exec", "rena"))],
     }
 
 

@@ -1,6 +1,6 @@
 """Decides what a machine that is not the user's own may know of the user's files. Paths are those of a view.
 
-It sees all names in the project, and may test for any other path. It may read what the command names or imports, and
+It sees all names in the project, and may test for any directory. It may read what the command names or imports, and
 the visible files of the project and the caches of models once an item on one of the user's own machines has read them.
 For all else the user is asked.
 """

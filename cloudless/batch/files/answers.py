@@ -7,7 +7,8 @@ import posixpath
 import stat
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Iterator
+from itertools import filterfalse
 from typing import Final
 
 from cloudless.batch.core import artifacts, batch_files, batches, facts
@@ -39,6 +40,7 @@ class Answers:
     ) -> None:
         self.project, self.access, self._supply, self._withheld = project, access, supply, withheld
         self._asked: dict[Question, None] = {}
+        self._told: set[str] = set()  # the paths whose entries all nodes get unasked
         self._asked_in = Counter[str]()
         self.has_shared = False  # all items get a file, such as a script, which may open others
         self.asked_s = 0.0  # when a node last asked, by the monotonic clock
@@ -67,7 +69,9 @@ class Answers:
         return told
 
     def _places(self, places: Iterable[str]) -> Facts:
-        return Facts({path: entry for place in places for path, entry in self.project.way(place).entries.items()})
+        told = Facts({path: entry for place in places for path, entry in self.project.way(place).entries.items()})
+        self._told.update(told.entries)
+        return told
 
     def _add_content(self, told: Facts, path: str, group: str, *, is_packed: bool) -> None:
         told.entries[path], content = self.project.content(path)
@@ -100,13 +104,25 @@ class Answers:
         kind, path = question
         if kind == facts.TREE:
             return self._tree(is_own=is_own, entries_max=_TREE_ENTRIES_MAX)
-        if not (is_own or self.access.allows(question)):
-            return None if (refusal := self.access.refusal(question)) is None else Facts(refusal=refusal)
+        if not is_own and (withheld := next(filterfalse(self.access.allows, self._implied(question)), None)):
+            return None if (refusal := self.access.refusal(withheld)) is None else Facts(refusal=refusal)
         if kind == facts.WAY:
             return Facts(ways={path: self.project.way(path)})
         if kind == facts.LISTING:
             return Facts(listings={path: self.project.listing(path, whole_max=_LISTED_WHOLE_MAX)})
         return self._entry(path) if kind == facts.ENTRY else self._content(path, is_own=is_own)
+
+    def _implied(self, question: Question) -> Iterator[Question]:
+        """Yields what a node must be allowed to ask. Outside the directories that it may list, the size, the date and
+        the target of an entry count as its content."""
+        yield question
+        kind, path = question
+        entries = self.project.way(path).entries if kind == facts.WAY else {}
+        entries |= {path: entry} if kind == facts.ENTRY and (entry := self.project.entry(path)) else {}
+        for path, entry in entries.items():
+            is_listed = self.access.allows(Question(facts.LISTING, posixpath.dirname(path)))
+            if not (is_listed or stat.S_ISDIR(entry.mode) or path in self._told):
+                yield Question(facts.CONTENT, path)
 
     def _entry(self, path: str) -> Facts:
         told, directory = Facts({path: self.project.entry(path)}), posixpath.dirname(path)
@@ -168,7 +184,7 @@ class Answers:
             for_all = Facts(listings={facts.PROGRAMS: self.project.listing(facts.PROGRAMS)})
         for question in list(self._asked):
             with contextlib.suppress(OSError):
-                is_public = question.kind != facts.TREE and self.access.allows(question)
+                is_public = question.kind != facts.TREE and all(map(self.access.allows, self._implied(question)))
                 told = self._facts(question, is_own=False) if is_public else None
                 if told is None or told.refusal is not None:
                     for_own.update(self._facts(question, is_own=True) or Facts())

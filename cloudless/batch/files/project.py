@@ -67,12 +67,17 @@ class Project:
         self._contents.clear()
 
     def preserve(self, local: str, kept: str | None) -> None:
-        """Records a path that is about to change. `kept` has its content from now on."""
+        """Records a path that is about to change. `kept` has its content from now on. Only the first change counts."""
         directory, name = posixpath.split(path := paths.in_view(local))
-        entry = self.entry(path)
-        self._preserved[directory].setdefault(name, _Preserved(entry, kept))
+        if self.has_changed(path):
+            return
+        self._preserved[directory][name] = _Preserved(self.entry(path), kept)
         if kept is not None and (known := self._contents.pop(path, None)) is not None:
             self._remember(path, known[0], Content((Extent(kept, 0, known[0].size),), known[1].digest))
+
+    @property
+    def has_changes(self) -> bool:
+        return bool(self._preserved)
 
     def has_changed(self, path: str) -> bool:
         return self._before(path) is not None

@@ -45,6 +45,7 @@ _NOT_ABOUT_A_NODE: Final = (
     merge.EXISTS,
     merge.UNSEEN,
     merge.CONFLICT,
+    merge.ORDER,
     merge.OUTSIDE,
     merge.SAME,
     merge.LISTED,
@@ -75,7 +76,9 @@ class Collector:
         self._failed = (results.root / STATE if results else state.directory_of(summary.batch)) / state.FAILED
         self._project, self._own_nodes = project, own_nodes
         self.without_stderr: set[int] = set()  # the numbers of failed items
-        self._trial: tuple[str, object] | None = None  # the key and the gist of the item that runs again
+        self.is_in_order = False  # each item runs alone, on the results of those before it
+        self._trial = ""  # the key of the item that runs again for all that have listed a directory
+        self._first_gists: dict[str, object] = {}  # of the items that run again
         self._held: dict[str, Path] = {}  # archives, by key
         self._resources = contextlib.ExitStack()
         self._scratch = Path(self._resources.enter_context(tempfile.TemporaryDirectory(prefix="cloudless-map-")))
@@ -91,6 +94,10 @@ class Collector:
     def has_journal(self) -> bool:
         """Returns whether a repeated command can know which results were collected."""
         return self._merger is not None or not self._prints
+
+    def begin_turn(self) -> None:
+        if self._merger is not None:
+            self._merger.forget()
 
     def succeeded(self, found: Sequence[tuple[Planned, Outcome]]) -> list[tuple[Planned, Outcome]]:
         """Collects the results of successful items, and returns the items that have to run again."""
@@ -142,12 +149,17 @@ class Collector:
             self._check_seen(planned, received)
             self._check_notes(planned, received)
             if self._merger is not None:
-                if self._trial is not None and self._trial[0] == planned.key:
-                    self._merger.ignores_listings = self._trial[1] == gist_of(received)
+                differs = planned.key in self._first_gists and self._first_gists[planned.key] != gist_of(received)
+                if self._trial == planned.key:
+                    self._merger.ignores_listings = not differs
                 is_own = outcome.output.node in self._own_nodes
-                self._warn(planned, self._merger.merge(planned, received, is_own=is_own, prints=self._prints))
+                depends = differs or self.is_in_order
+                warnings = self._merger.merge(planned, received, is_own=is_own, prints=self._prints, depends=depends)
+                self._warn(planned, warnings)
                 received.written = []
         except FailedPrecondition as error:
+            if error.reason in (merge.SAME, merge.LISTED):
+                self._first_gists[planned.key] = gist_of(received)
             if error.reason == merge.LISTED and self._holds(outcome, received):
                 raise FailedPrecondition(error.message, reason=HELD) from None
             if error.reason in _SECOND_RUN and (error.reason == CHANGED or not received.notes.is_networked):
@@ -164,10 +176,11 @@ class Collector:
 
     def _holds(self, outcome: Outcome, received: Received) -> bool:
         """Keeps the result of an item that has listed a directory, unless this is the one to try again."""
-        if self._trial is None and not received.notes.is_networked:
-            self._trial = outcome.key, gist_of(received)
-        if self._merger is None or self._trial is None or outcome.key == self._trial[0] or outcome.key in self._held:
+        if not (self._trial or received.notes.is_networked):
+            self._trial = outcome.key
+        if self._merger is None or self._trial in ("", outcome.key) or outcome.key in self._held:
             return False
+        del self._first_gists[outcome.key]
         with (path := self._merger.new_path()).open("wb") as file:
             file.writelines(self._archive(outcome))
         self._held[outcome.key] = path
@@ -292,6 +305,8 @@ class Collector:
         """Records a failure with its last output lines, keeps its files, and tells the observer."""
         item, streams, directory = planned.item, received.streams, None
         lines = _last_lines(streams.get(batches.STDERR)) or _last_lines(streams.get(batches.STDOUT))
+        if self._merger is not None and outcome.code in merge.BETWEEN_ITEMS:
+            self._merger.note_conflict(planned)
         if batches.STDERR not in streams:
             self.without_stderr.add(item.number)
         output = b""

@@ -124,6 +124,9 @@ class Journal(Generic[L]):
             self._append(Line(saw=name, seen=states))
         return name
 
+    def has_seen(self, name: str, path: str) -> bool:
+        return encoded(path) in self._seen.get(name, ())
+
     def is_as_seen(self, name: str, counts: Callable[[str], bool]) -> bool:
         """Returns whether the paths of `note_seen` still have their states, as far as each `counts`."""
         if name not in self._is_current:

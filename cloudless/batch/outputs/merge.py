@@ -2,7 +2,8 @@
 
 A result from a lent node may change only its place: the working directory and the paths that the command names. No
 result changes the hidden files that exist. Items do not see each other's changes, so an item conflicts with one that
-comes before it in the inputs and changes what it has read or tested for.
+comes before it in the inputs and changes what it has read or tested for. After such a conflict, the same
+command runs its items in order.
 """
 
 from __future__ import annotations
@@ -32,22 +33,29 @@ from cloudless.errors import FailedPrecondition
 EXISTS: Final = "FileExists"
 UNSEEN: Final = "FileNotSeen"
 CONFLICT: Final = "Conflict"
+ORDER: Final = "ItemsInConflict"
 SAME: Final = "SameFile"  # only with that file present does it show whether the item replaces it or appends
 LISTED: Final = "ListedDirectory"  # only a second run shows whether the files of other items matter to it
 OUTSIDE: Final = "OutsideProject"
+BETWEEN_ITEMS: Final = (ORDER, SAME, LISTED)
 
 
 @dataclass(slots=True)
 class _Plan(Changes):
     seen: Mapping[str, str] = field(default_factory=dict)
+    is_networked: bool = False
     kept: list[str] = field(default_factory=list)  # the user's files that --keep spares
     warnings: list[str] = field(default_factory=list)
 
 
 class Merger:
-    """Applies items' results to the user's files. `named` is what the command names for all items."""
+    """Applies items' results to the user's files. `named` is what the command names for all items, and
+    `numbers` has the position of each item's name in the inputs."""
 
-    def __init__(self, journal: MergeJournal, project: Project, named: Named, existing: Existing) -> None:
+    def __init__(
+        self, journal: MergeJournal, project: Project, named: Named, existing: Existing, numbers: Mapping[str, int]
+    ) -> None:
+        self._numbers = numbers
         self._journal, self._project, self._named, self._existing = journal, project, named, existing
         self._changed_by: dict[str, Planned] = {}  # in this call, like the next
         self._seen_by: dict[str, Planned] = {}  # the last in the inputs
@@ -58,11 +66,22 @@ class Merger:
         """Returns an unused path at which a result can be received."""
         return self._journal.journal.new_path()
 
-    def merge(self, planned: Planned, received: Received, *, is_own: bool = False, prints: bool = False) -> list[str]:
-        """Applies an item's changes to the user's files, and returns warnings. Raises FailedPrecondition before it has
-        changed anything, BadArchive and OSError."""
+    def note_conflict(self, planned: Planned) -> None:
+        self._journal.note_conflict(planned.item.name)
+
+    def forget(self) -> None:
+        """Notes that the next items see all changes so far."""
+        for known in (self._changed_by, self._listed, self._with_new_entries):
+            known.clear()
+
+    def merge(
+        self, planned: Planned, received: Received, *, is_own: bool = False, prints: bool = False, depends: bool = False
+    ) -> list[str]:
+        """Applies an item's changes to the user's files, and returns warnings. `depends`: what it has seen of other
+        items matters to it. Raises FailedPrecondition before it has changed anything, BadArchive and OSError."""
         seen = {paths.local(path): state for path, state in received.notes.seen.items()}
         plan = _Plan(seen={**self._journal.shared, **planned.given, **seen}, is_own=is_own)
+        plan.is_networked = received.notes.is_networked
         deleted = {
             path
             for name in received.notes.deleted
@@ -92,6 +111,8 @@ class Merger:
         read = {path: state for path, state in seen.items() if path not in touched}
         self._check_order(planned, read, changed)
         listed, with_new_entries = _listed_by(received), _with_new_entries(plan)
+        if depends:
+            self._check_no_later(planned, {*read, *changed}, changed, listed)
         if not self.ignores_listings and (both := listed & self._with_new_entries | with_new_entries & self._listed):
             raise _refusal(LISTED, f"items list {paths.shown(min(both))}/, in which others add or delete files")
         printed, saw = prints and batches.STDOUT in received.streams, self._journal.journal.note_seen(received.read)
@@ -109,10 +130,20 @@ class Merger:
         for path in read.keys() & self._changed_by.keys():
             is_earlier = _number(other := self._changed_by[path]) < _number(planned)
             if is_earlier and not has_state(path, read[path], self._journal.journal.digest):
-                raise _refusal(CONFLICT, f"it looked at {paths.shown(path)} before the item {other.shown} changed that")
+                raise _refusal(ORDER, f"it looked at {paths.shown(path)} before the item {other.shown} changed that")
         for path in changed:
             if _number(other := self._seen_by.get(path, planned)) > _number(planned):
-                raise _refusal(CONFLICT, f"it changed {paths.shown(path)} after the item {other.shown} looked at that")
+                raise _refusal(ORDER, f"it changed {paths.shown(path)} after the item {other.shown} looked at that")
+
+    def _check_no_later(self, planned: Planned, used: set[str], changed: Sequence[str], listed: set[str]) -> None:
+        """Raises FailedPrecondition if the item builds on the work of one that a loop runs after it."""
+        writes = self._journal.writes
+        used = used | {path for path in (writes if listed else ()) if os.path.dirname(path) in listed}
+        others = [(path, writes[path].item) for path in used & writes.keys() if writes[path].state != DIRECTORY]
+        others += ((path, name) for path in changed for name in self._journal.lookers(path))
+        for path, name in others:
+            if self._numbers.get(name, 0) > _number(planned):
+                raise _refusal(ORDER, f"it uses {paths.shown(path)}, as did the later item {name.replace('%2F', '/')}")
 
     def _with_contents(self, path: str, planned: Planned, plan: _Plan) -> Iterator[str]:
         """Yields a deleted path, and all that the item saw below it."""
@@ -167,7 +198,12 @@ class Merger:
         is_untouched = not (path in self._changed_by or self._project.has_changed(paths.in_view(path)))
         if path not in plan.seen or (self._journal.is_made(path) and not self._project.is_visible(path)):
             return is_untouched
-        return has_state(path, plan.seen[path], self._journal.journal.digest)
+        if has_state(path, plan.seen[path], self._journal.journal.digest):
+            return True
+        # Another item may have written the same again.
+        entry = self._project.entry(in_view := paths.in_view(path))
+        is_rewritten = entry is not None and entry.stamp == plan.seen[path] and os.path.isfile(path)
+        return is_rewritten and self._project.content(in_view)[1].digest == self._journal.state_of(path)
 
     def _admits(self, path: str, after: str, planned: Planned, plan: _Plan) -> bool:
         """Plans one path's change, and returns whether it is needed. Raises FailedPrecondition on a conflict."""
@@ -186,9 +222,11 @@ class Merger:
             raise _refusal(CONFLICT, f"it wrote {shown}, which is a directory here")
         elif not self._is_as_seen(path, plan):
             if writer is not None and now != after:
-                raise _refusal(CONFLICT, f"it changed {shown}, and so did the item {writer}, in another way")
+                raise _refusal(ORDER, f"it changed {shown}, and so did the item {writer}, in another way")
             if writer is not None and os.lstat(path).st_size:
                 raise _refusal(SAME, f"it may have appended to {shown}, as did the item {writer}")
+            if writer is not None and not (self.ignores_listings or plan.is_networked):
+                raise _refusal(LISTED, f"it may have tested for {shown}, which the item {writer} has made")
             if writer is None and plan.seen.get(path, ABSENT) == ABSENT:
                 raise _refusal(UNSEEN, f"it wrote {shown}, which you have, and which it could not see")
             if writer is None:

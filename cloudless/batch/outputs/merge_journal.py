@@ -34,6 +34,7 @@ class _Line(Line, omit_defaults=True):
     printed: bool = False  # it had output, which no directory of results has kept
     given: dict[str, str] = {}
     wrote: dict[str, tuple[str, str]] = {}
+    conflicted: str = ""  # an item that depends on another, or the other on it; the line has nothing else
     time_ns: int = 0  # tells equal merges apart
 
 
@@ -55,6 +56,7 @@ class MergeJournal:
         self.journal = Journal(directory, _Line, about=Path.cwd())
         self.writes: dict[str, Write] = {}
         self.shared: Mapping[str, str] = {}
+        self.conflicted: set[str] = set()
         self._items: dict[str, _Line] = {}
         self._works: dict[str, _Line] = {}
         self._work = ""
@@ -80,6 +82,9 @@ class MergeJournal:
 
     def _learn(self, line: _Line) -> None:
         """Updates the in-memory view of items and written paths from a journal line."""
+        if line.conflicted:
+            self.conflicted.add(line.conflicted)
+            return
         (self._items if line.item else self._works)[line.item or line.work] = line
         for text, (before, after) in line.wrote.items():
             earlier = self.writes.get(path := decoded(text))
@@ -125,6 +130,13 @@ class MergeJournal:
         self.journal.record([line], syncs=False)  # the log has it
         self._learn(line)
         return warnings
+
+    def note_conflict(self, item: str) -> None:
+        self.journal.record([_Line(conflicted=item)], syncs=False)
+
+    def lookers(self, path: str) -> list[str]:
+        """Returns the merged items that have read the path, or tested for it."""
+        return [name for name, line in self._items.items() if self.journal.has_seen(line.saw, path)]
 
     def state_of(self, path: str) -> str:
         return path_states.state_of(path, self.journal.digest)

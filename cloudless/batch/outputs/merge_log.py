@@ -59,7 +59,6 @@ class MergeLog:
         self._directory = _root() / f"{time.time_ns()}-{_place()}"
         self._resources, self._numbers = contextlib.ExitStack(), itertools.count()
         self._stores: dict[str, Path] = {}  # by the directories that they serve
-        self._preserved: set[str] = set()
         self._is_begun = False
         self._umask = os.umask(0o077)
         os.umask(self._umask)
@@ -88,15 +87,14 @@ class MergeLog:
 
     def apply(self, changes: Changes, line: bytes, preserving: Preserving | None = None) -> list[str]:
         """Applies all of an item's changes or none, and returns warnings. The caller then appends `line` to the
-        command's journal, or else the next command does. `preserving` gets each path before its first change, with a
+        command's journal, or else the next command does. `preserving` gets each path before it changes, with a
         file that has the old content until `close`, or None if the path was no regular file."""
         if not self._is_begun:
             self._begin()
         steps = transaction.prepare(changes, self._new_stem, self._umask)
         stored = [step for step in steps if step.stem]
         for step in steps:
-            if preserving and step.path not in self._preserved:
-                self._preserved.add(step.path)
+            if preserving:
                 preserving(step.path, step.kept if os.path.exists(step.kept) else None)
         copies = (step.kept for step in stored if os.path.exists(step.kept) and os.stat(step.kept).st_nlink == 1)
         stores = {os.path.dirname(step.stem) for step in stored}

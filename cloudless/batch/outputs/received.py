@@ -53,6 +53,7 @@ def gist_of(received: Received) -> object:
         file.parts: content(file.content)
         for file in received.written
         if file.entry.kind is not tarstream.Kind.DIRECTORY
+        and (file.entry.size or not os.path.lexists(os.path.join(*file.parts)))  # a second run may leave that alone
     }
     return files, set(received.notes.deleted), content(received.streams.get(batches.STDOUT))
 

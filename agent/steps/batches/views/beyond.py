@@ -7,6 +7,7 @@ files that the item has read can tell.
 import os
 import posixpath
 import re
+import stat
 import sys
 from collections.abc import Collection, Mapping
 from pathlib import Path
@@ -26,6 +27,7 @@ class Beyond:
     def __init__(self, source: Source, layout: Layout, seen_at: str) -> None:
         self._source, self._layout, self._seen_at = source, layout, seen_at
         self._places = tuple(f"{place}/" for place in (*layout.places, *layout.required))
+        self._copied: set[str] = set()
         self._texts: dict[str, list[str]] = {}  # by digest: the paths that a content names
 
     def is_users(self, path: str) -> bool:
@@ -36,7 +38,8 @@ class Beyond:
     def is_known(self, path: str) -> bool:
         """Returns whether the copy shows the truth about a path."""
         directory, name = posixpath.split(path)
-        if (listing := self._source.known.listings.get(directory)) is not None:
+        if directory in self._copied:
+            listing = self._source.known.listings[directory]
             return name not in listing or not listing[name].target
         if is_below(self._layout.directory, path) or not path.startswith(self._places):
             return True
@@ -56,11 +59,34 @@ class Beyond:
         found: dict[str, Entry] = {}
         for path in (path for path in looked.in_view if path not in has and not self.is_known(path)):
             found |= (await self._source.way(path)).entries
-        for path in (path for path in listed if path not in self._source.known.listings):
-            for name in await self._source.listing(path):
-                if entry := await self._source.entry(inner := posixpath.join(path, name)):
-                    found[inner] = entry
+        for path in listed:
+            found |= await self._unlisted(path)
         return {path: entry for path, entry in found.items() if path not in has}
+
+    async def on_the_way(self, path: str, has: Mapping[str, Entry], *, is_opened: bool) -> dict[str, Entry]:
+        """Returns the user's entries that a lookup needs, the one to which the path leads last. Raises Refused."""
+        if path in has and not has[path].target:
+            found = {path: has[path]}
+        elif self.is_known(path) or (way := await self._source.way(path)).entries == {}:
+            return {}
+        else:
+            found = way.entries
+        last = next(reversed(found))
+        is_listed = (
+            is_opened and stat.S_ISDIR(found[last].mode) and posixpath.basename(last) == posixpath.basename(path)
+        )
+        return (await self._unlisted(last) if is_listed else {}) | found
+
+    async def _unlisted(self, directory: str) -> dict[str, Entry]:
+        """Returns the entries of a directory outside the project."""
+        if directory in self._copied:
+            return {}
+        paths = [posixpath.join(directory, name) for name in await self._source.listing(directory)]
+        return {path: entry for path in paths if (entry := await self._source.entry(path))}
+
+    def note_copy(self) -> None:
+        """Notes that each view has the directories that are listed now."""
+        self._copied = set(self._source.known.listings)
 
     def named_in(self, files: Mapping[str, Path]) -> Looked:
         """Returns the paths that stand in small text files, as if the item had looked them up. It blocks."""

@@ -1,7 +1,8 @@
 """Gives each slot a copy of the project's names on a node that cannot mount a view, such as a phone.
 
-An item that opens a stand-in is stopped, and starts again once the content has come. So does one that has missed a
-file outside the project. The copy is not at the user's path, and an item that may notice is left to other nodes.
+Where a broker holds an item's lookups, a file comes while the item waits. Elsewhere, an item that opens a stand-in is
+stopped, and starts again once the content has come. The copy is not at the user's path, and an item that may notice is
+left to other nodes.
 """
 
 import asyncio
@@ -9,6 +10,7 @@ import contextlib
 import os
 import posixpath
 import stat
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
 from typing import Final
@@ -59,15 +61,18 @@ class StandInViews:
         self._clean: set[int] = set()
         self._adopted: set[int] = set()
         self._stopping: dict[int, asyncio.TimerHandle] = {}
+        self._turns: dict[int, asyncio.Lock] = defaultdict(asyncio.Lock)  # to change the tree of a running item
+        self._running: set[int] = set()
         self._lookups: Lookups | None = None
         with contextlib.suppress(OSError):
-            self._lookups = Lookups(self._root, seen_at)
+            self._lookups = Lookups(self._root, seen_at, self._provide)
         self.has_models = self._lookups is not None
         self._shows_reads = False
 
     async def open(self) -> None:
         """Raises Refused too."""
         await self._source.tree()
+        self._beyond.note_copy()
         known = self._source.known
         self._shows_reads = await blocking(watch.shows_reads, self._source.directory)
         listed = (
@@ -92,11 +97,11 @@ class StandInViews:
             self._shared |= {path for path, content in found.items() if isinstance(content, Path)}
 
     async def close(self) -> None:
+        if self._lookups is not None:
+            await self._lookups.close()
         for slot, tree in self._trees.items():
             self._unwatch(slot)
             tree.watch.close()
-        if self._lookups is not None:
-            self._lookups.close()
         os.close(self._root)
 
     def path_of(self, slot: int) -> tuple[str, ...]:
@@ -106,9 +111,32 @@ class StandInViews:
         self._trees[slot].watch.reset()
         if self._lookups is not None:
             self._lookups.begin(slot)
+        self._running.add(slot)
+        self._watch(slot)
+        return False
+
+    def _watch(self, slot: int) -> None:
         if (file := self._trees[slot].watch.file) is not None:
             asyncio.get_running_loop().add_reader(file, self._on_events, slot)
-        return False
+
+    async def _provide(self, slot: int, path: str, needs_content: bool) -> None:
+        """Gives a running item what it is about to look at. `leave` finds whatever this cannot bring."""
+        tree = self._trees[slot]
+        with contextlib.suppress(Refused, OSError):
+            entries = await self._beyond.on_the_way(path, tree.entries, is_opened=needs_content)
+            last = next(reversed(entries), "")
+            wanted = [last] if needs_content and last and stat.S_ISREG(entries[last].mode) else []
+            fetched = await self._fetch(path for path in wanted if path not in tree.filled and entries[path].size)
+            contents = {path: found for path, found in fetched.items() if isinstance(found, Path)}
+            async with self._turns[slot]:
+                self._found |= (new := {path: entry for path, entry in entries.items() if path not in tree.entries})
+                new |= {path: entries[path] for path in contents if path not in tree.filled}
+                if new and slot in self._running and slot not in self._stopping:
+                    self._unwatch(slot)
+                    try:
+                        await blocking(tree.supply, new, contents)
+                    finally:
+                        self._watch(slot)
 
     def _on_events(self, slot: int) -> None:
         (tree := self._trees[slot]).watch.read()
@@ -174,6 +202,9 @@ class StandInViews:
         self._clean.add(slot)
 
     def is_untouched(self, slot: int) -> bool:
+        self._running.discard(slot)
+        if self._turns[slot].locked():
+            return False
         self._unwatch(slot)
         (found := self._trees[slot].watch).read()
         looked = self._lookups.of(slot) if self._lookups else Looked(set(), set())
@@ -182,6 +213,9 @@ class StandInViews:
         return found.is_complete and not (found.opened or found.changed or found.listed or has_looked)
 
     async def leave(self, slot: int, item: str, given: Collection[str]) -> bool:
+        self._running.discard(slot)
+        async with self._turns[slot]:
+            self._unwatch(slot)
         tree, is_adopted = self._trees[slot], slot in self._adopted
         self._clean.discard(slot)
         self._adopted.discard(slot)

@@ -55,6 +55,16 @@ class Tree:
             self.entries[path] = entries[path]
         self._date_directories({*entries, *map(posixpath.dirname, entries)})
 
+    def supply(self, entries: Mapping[str, Entry], contents: Mapping[str, Path]) -> None:
+        """Places entries while an item runs, but none that it has touched. The watch counts none of this."""
+        (watch := self.watch).read()
+        opened, changed = set(watch.opened), set(watch.changed)
+        entries = {path: entry for path, entry in entries.items() if path not in opened and path not in changed}
+        self.place(entries, contents)
+        watch.read()
+        watch.opened -= entries.keys()
+        watch.changed -= {*entries, *map(posixpath.dirname, entries)} - changed
+
     def _make(self, directory: int, name: str, path: str, entry: Entry, content: Path | None) -> None:
         if stat.S_ISDIR(entry.mode):
             with entered(directory, name, make=True) as made:
@@ -67,11 +77,12 @@ class Tree:
             os.symlink(self._target(entry), name, dir_fd=directory)
             return
         with open(os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=directory), "wb") as file:
+            file.truncate(entry.size)
             if content is not None:
                 with content.open("rb") as source:
                     shutil.copyfileobj(source, file, 2**20)
                 self.filled[path] = content.name
-            file.truncate(entry.size)
+                file.flush()
             self._give(file.fileno(), entry)
             self._inodes[os.fstat(file.fileno()).st_ino] = path
 

@@ -52,7 +52,7 @@ class Call:
         shared = {path: trees.digest_of(path) for path in sent.files}
         self.journal.begin(str(shared), shared, "")
         self.project, _ = view.opened([sent], is_visible, Catalogue())
-        self.merger = Merger(self.journal, self.project, sent, existing)
+        self.merger = Merger(self.journal, self.project, sent, existing, {})
 
     def close(self):
         self.journal.close()
@@ -103,7 +103,7 @@ def test_another_file_of_the_user_changes_only_with_overwrite(change):
 def test_two_items_that_write_to_one_path_conflict_until_the_later_one_has_seen_the_file():
     with closing(Call(existing="overwrite")) as call:
         call.merge("a", {"files/log": "a"})
-        assert refusal(call, "b", {"files/log": "b"}) == refusal(call, "b", {"files/log/below": "b"}) == "Conflict"
+        assert refusal(call, "b", {"files/log": "b"}) == refusal(call, "b", {"files/log/below": "b"}) == "ItemsInConflict"
         assert refusal(call, "mine", {"files/log": "a"}) == "SameFile"  # it may have appended that
         call.project.renew()
         call.merge("mine", {"files/log": "a"})
@@ -117,7 +117,7 @@ def test_two_copies_do_not_delete_themselves_for_having_seen_each_other(order):
     first, second = (planned(name) for name in order)
     with closing(Call()) as call:
         call.merge(first, deleted=[f"files/{order[0]}"], seen=order[1])
-        assert refusal(call, second, deleted=[f"files/{order[1]}"], seen=order[0]) == "Conflict"
+        assert refusal(call, second, deleted=[f"files/{order[1]}"], seen=order[0]) == "ItemsInConflict"
 
 
 def test_an_item_may_look_at_what_a_later_one_changes():
@@ -309,7 +309,7 @@ def test_an_item_whose_input_another_has_replaced_does_not_count():
     later = planned("b")
     with closing(Call(existing="overwrite")) as call:
         call.merge("a", {"files/b": "a"}, deleted=["files/a"])
-        assert refusal(call, later, {"files/c": "b"}, deleted=["files/b"]) == "Conflict"
+        assert refusal(call, later, {"files/c": "b"}, deleted=["files/b"]) == "ItemsInConflict"
 
 
 def test_a_renamed_file_keeps_its_attributes_and_its_mode():

@@ -221,12 +221,12 @@ def test_a_file_that_the_user_has_put_back_after_a_crash_is_not_deleted_again(mo
     assert (Path("moved").exists(), Path("dated").exists()) == (True, False)
 
 
-def test_each_path_is_announced_once_before_it_changes_with_its_old_content(disks):
+def test_each_path_is_announced_before_it_changes_with_its_old_content(disks):
     before, told, log = tree(), {}, MergeLog(Path("../journal").resolve())
 
     def preserving(path, kept):
-        assert tree().items() >= before.items()
-        assert told.setdefault(os.path.relpath(path), kept) is kept
+        assert os.path.relpath(path) in told or tree().items() >= before.items()
+        told.setdefault(os.path.relpath(path), kept)
 
     log.apply(every_kind(), b"1", preserving)
     log.apply(changes_of({"edited": "newer"}), b"2", preserving)
