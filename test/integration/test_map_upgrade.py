@@ -1,4 +1,4 @@
-"""A batch of the last release across an upgrade, and each release's client with the other's fabric."""
+"""The results of the last release's batches across an upgrade."""
 
 import os
 import subprocess
@@ -15,15 +15,16 @@ from cloudless.testing.waiting import until
 pytestmark = [pytest.mark.containerd, pytest.mark.soak, pytest.mark.timeout(600)]
 
 
-def test_items_that_run_across_an_upgrade_have_their_results(tmp_path, monkeypatch):
+def test_results_of_the_last_release_count_after_an_upgrade(tmp_path, monkeypatch):
     require_containerd()
     old, new, node = LAST.programs(), Path(sys.executable).parent, AgentPlan("node", 1)
     (tmp_path / "project").mkdir()
     monkeypatch.chdir(tmp_path / "project")
-    Path("job.sh").write_text('until [ $1 = c -o -e "$CLOUDLESS_BATCH/go" ]; do sleep 0.1; done; cp $1 $1.copy')
+    Path("job.sh").write_text("cat $1 settings >$1.copy")
+    Path("settings").write_text("!")
     for name in "abc":
         Path(name).write_text(name)
-    command = ("--results", "out", "-j", "1", "--at-most-once", "--", "sh", "job.sh")
+    stored, merged = ("--results", "out", "--", "sh", "job.sh"), ("--merge", "--", "cp", "{}", "{}.merged")
 
     with running_fabric(tmp_path / "fabric", tag="clmu", agents=[node], programs=old) as fabric:
 
@@ -32,17 +33,17 @@ def test_items_that_run_across_an_upgrade_have_their_results(tmp_path, monkeypat
             words = [programs / "cloudlessctl", "map", *arguments]
             return subprocess.run(words, env=environment, capture_output=True, text=True, timeout=90).stderr
 
-        assert "1 of 1 items done" in run(new, "a", "--", "cat")
-        run(old, "a", "b", "--detach", *command)
-        (started,) = until(lambda: list(fabric.directory.glob("**/i*-*-*/pid")), timeout_s=120)
+        assert "1 of 1 items done" in run(old, "a", *stored)
+        assert "1 of 1 items done" in run(old, "a", *merged)
+        run(old, "b", "--detach", *stored)
+        until(lambda: "Succeeded" in fabric.ctl("get", "runs").stdout, timeout_s=120)
         fabric.programs = new
         fabric.stop_coordinator("c1")
         fabric.start_coordinator("c1")
         fabric.wait_coordinator("c1")
         fabric.stop("agent-node")
         fabric.start_agent(node)
-        (started.parents[1] / "go").touch()
-        assert "2 of 2 items done" in run(new, "a", "b", *command)
-        assert "1 of 3 items done" in run(old, "a", "b", "c", *command)
-    found = {each.name: sorted(os.listdir(each)) for each in Path("out").glob("?")}
-    assert found == {name: [f"{name}.copy", "stdout"] for name in "abc"}
+        for command in (stored, merged):
+            assert "1 had a result already" in run(new, *"abc", *command)
+    assert [Path("out", name, f"{name}.copy").read_text() for name in "abc"] == ["a!", "b!", "c!"]
+    assert [Path(f"{name}.merged").read_text() for name in "abc"] == list("abc")

@@ -114,6 +114,13 @@ def test_a_device_that_fails_what_others_complete_gets_no_more_items():
     assert 3 <= len(tried) <= 20
 
 
+def test_an_item_goes_to_the_one_device_that_can_show_it_its_files_however_many_cannot():
+    violation, counts, batch = simulate(replace(STEADY, items=20, slowness=(1.0,) * 5, without_view=(0, 1, 2, 3)))
+    assert (violation, counts["items"], counts.get("items failed", 0)) == ("", 20, 0)
+    assert batch.done_by["n4"] >= 10
+    assert any(len(nodes) > 3 for nodes in batch.starts.values())  # more than its retries
+
+
 def test_a_cordoned_node_finishes_its_items_and_gets_no_more():
     async def script(fabric):
         batch = Batch(fabric, STEADY)

@@ -19,6 +19,7 @@ from cloudless.api.v1 import batch_pb2 as pb
 from cloudless.api.v1 import convert
 from cloudless.batch import definition
 from cloudless.batch.core.artifacts import Span
+from cloudless.batch.core.batch_files import NO_TRUE_VIEW
 from cloudless.batch.model import MapOptions
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.workflows.batches.api import Exchanges
@@ -28,7 +29,7 @@ from cloudless.coordinator.workflows.runs.starts import StartRequest
 from cloudless.core import model as m
 from cloudless.core.spec import BatchCommand, ResourceAmounts
 from cloudless.core.spec_schema import SPEC_SCHEMA
-from cloudless.errors import Unavailable
+from cloudless.errors import InvalidArgument, Unavailable
 from cloudless.resources.workflow.model import WorkflowSpec
 from cloudless.testing.sim_storage.world import Host
 from cloudless.testing.sim_workflow.fabric import NAMESPACE, Fabric
@@ -50,6 +51,7 @@ class BatchProfile:
     slowness: tuple[float, ...] = (1.0, 1.0, 3.0)  # of each device
     device_faults: tuple[str, ...] = ("sleep", "pause", "restart_agent", "power_cut")
     broken: int | None = None  # the device on which every item fails
+    without_view: tuple[int, ...] = ()  # the devices that cannot show odd items their files
     at_most_once: bool = False
     hung: tuple[str, ...] = ()  # the items that take `HUNG_S` on every device
     flaky: str = ""  # the item whose first attempt fails, after `FLAKY_S`
@@ -184,7 +186,12 @@ class Runner:
 
     async def collect(self, tasks: Sequence[Task]) -> list[Collected]:
         await asyncio.sleep(self.rng.uniform(0, 0.02))
-        return [Collected(self._entries[task].status, _result(task.item.text, self._device.name)) for task in tasks]
+        return list(map(self._collected, tasks))
+
+    def _collected(self, task: Task) -> Collected:
+        lacks = self._device.number in self._device.batch.profile.without_view and int(task.item.text) % 2
+        problem = InvalidArgument("it needs a file", reason=NO_TRUE_VIEW) if lacks else None
+        return Collected(self._entries[task].status, _result(task.item.text, self._device.name), problem=problem)
 
     async def save_checkpoint(self, task: Task) -> str:
         return ""

@@ -57,7 +57,8 @@ class Lookups:
         for found in map(self._record.fullmatch, map(os.fsdecode, records)):
             call, needs_content, slot, path = found.groups() if found else ("0", "0", None, None)
             if path and slot is None:
-                for looked in self._slots.values():
+                # For a traceback, Python tests for the file in which a pickled function was written.
+                for looked in self._slots.values() if needs_content == "1" or not path.endswith(".py") else ():
                     looked.on_node.add(path)
             elif path and int(slot or 0) in self._slots:
                 self._slots[int(slot or 0)].in_view.add(path)

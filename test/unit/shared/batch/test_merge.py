@@ -103,7 +103,8 @@ def test_another_file_of_the_user_changes_only_with_overwrite(change):
 def test_two_items_that_write_to_one_path_conflict_until_the_later_one_has_seen_the_file():
     with closing(Call(existing="overwrite")) as call:
         call.merge("a", {"files/log": "a"})
-        assert refusal(call, "b", {"files/log": "b"}) == refusal(call, "b", {"files/log/below": "b"}) == "ItemsInConflict"
+        assert refusal(call, "b", {"files/log": "b"}) == "ItemsInConflict"
+        assert refusal(call, "b", {"files/log/below": "b"}) == "Conflict"
         assert refusal(call, "mine", {"files/log": "a"}) == "SameFile"  # it may have appended that
         call.project.renew()
         call.merge("mine", {"files/log": "a"})
@@ -259,6 +260,18 @@ def test_the_journal_of_format_1_opens():
     assert states() == ["done", "missing", "missing"]
     shutil.move("a b", "moved")
     assert states()[0] == "missing"
+
+
+def test_the_journal_with_what_items_have_read_opens():
+    Path("../state").mkdir()
+    golden = GOLDEN.with_name("map-merge-journal-1-reads.jsonl")
+    Path("../state/journal").write_text(golden.read_text().replace("/project/", f"{Path.cwd()}/"))
+    Path("a b").write_text("1")
+    with closing(Call()) as call:
+        assert (call.journal.conflicted, call.journal.lookers(os.path.abspath("absent"))) == ({"b"}, ["a"])
+    assert states() == ["done", "missing", "missing"]
+    Path("absent").touch()
+    assert states()[0] == "outdated"
 
 
 @given(
