@@ -65,11 +65,12 @@ class ReplicaSecrets:
         references = [(ref.name, ref.optional) for ref in (*volumes.values(), *environment_secrets(container))]
         if not references or _values_file(folder, container.name) is not None:
             return None
-        # A replica's bucket key may be on the disk: the node's key, which is there anyway, can fetch it.
-        has_secrets = any(name != bucket_variables.SOURCE for name, _ in references)
+        data = await read_all(self._read_secret, sandbox, references)
+        # A replica's bucket key may be on the disk: the node's key, which is there anyway, can fetch it. A lent node
+        # gets a batch's variables empty.
+        has_secrets = any(data[name] for name, _ in references if name != bucket_variables.SOURCE)
         if has_secrets and (problem := memory.problem()):
             raise FailedPrecondition(f"cannot keep secrets off the disk: {problem}", reason="FeatureMissing")
-        data = await read_all(self._read_secret, sandbox, references)
         files: dict[str, bytes] = {}
         for target, source in volumes.items():
             items = [(item.key, item.path) for item in source.items] or [(key, key) for key in data[source.name]]

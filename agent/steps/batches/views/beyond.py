@@ -32,7 +32,7 @@ class Beyond:
 
     def is_users(self, path: str) -> bool:
         """Returns whether a path on the node may mean one of the user's, and does not just lead to the batch's own."""
-        leads_there = any(is_below(own, path) for own in (self._seen_at, sys.base_prefix))
+        leads_there = any(is_below(own, path) for own in (self._seen_at, sys.base_prefix, sys.prefix))
         return path.startswith(self._places) and not leads_there
 
     def is_known(self, path: str) -> bool:
