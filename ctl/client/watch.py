@@ -1,13 +1,17 @@
 """Follows a watch, and resumes it from its last revision when the stream breaks."""
 
+import contextlib
 import time
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import Any, Final
 
+from cloudless.aio.clock import SystemClock
 from cloudless.api.methods import Request, Response, Streaming
 from cloudless.client._calls.resuming import Cursor
-from cloudless.ctl.client.client import Client
-from cloudless.errors import CloudlessError
+from cloudless.ctl.client.client import Client, deadline
+from cloudless.errors import CloudlessError, DeadlineExceeded
+
+_LAST_LOOK_MS: Final = 3000
 
 
 def follow(
@@ -26,10 +30,40 @@ def follow(
     the watch restarts from revision 0. `on_relist` is called first, so that the caller can discard items that may have
     been deleted.
 
-    `left_ms` returns the time left, after which it raises DeadlineExceeded. Raises Unavailable if the coordinators stay
+    `left_ms` returns the time left, after which it raises DeadlineExceeded. If the initial list has not come by then,
+    it first asks once more, so that a short wait tells the state too. Raises Unavailable if the coordinators stay
     unreachable.
     """
-    cursor = Cursor(from_revision, left_ms)
+
+    def messages(cursor: Cursor) -> Iterator[Response]:
+        return _resumed(client, method, make_request, cursor, revision_of=revision_of, on_relist=on_relist, sleep=sleep)
+
+    has_listed = bool(from_revision)
+    try:
+        for message in messages(Cursor(from_revision, left_ms)):
+            has_listed = has_listed or getattr(message, "synced", True)
+            yield message
+    except DeadlineExceeded:
+        if not has_listed:
+            on_relist()
+            with contextlib.suppress(CloudlessError):
+                for message in messages(Cursor(0, deadline(SystemClock(), _LAST_LOOK_MS))):
+                    yield message
+                    if getattr(message, "synced", True):
+                        break
+        raise
+
+
+def _resumed(
+    client: Client,
+    method: Streaming[Request, Response],
+    make_request: Callable[[int], Request],
+    cursor: Cursor,
+    *,
+    revision_of: Callable[[Any], int],
+    on_relist: Callable[[], None],
+    sleep: Callable[[float], None],
+) -> Iterator[Response]:
     while True:
         if cursor.starts_over:
             on_relist()

@@ -140,8 +140,9 @@ def test_wait_for_drained_never_reads_stale(ctl: Ctl, fabric: Control, words: li
     assert asked == [None]
 
 
-def test_a_node_that_has_not_joined_may_be_waited_for(ctl: Ctl, fabric: Control) -> None:
-    late = ctl("wait", "node/lap", "--for", "ready", "--timeout", "1s")
+@pytest.mark.parametrize("timeout", ["1ms", "300ms"])
+def test_a_node_that_has_not_joined_may_be_waited_for(ctl: Ctl, fabric: Control, timeout) -> None:
+    late = ctl("wait", "node/lap", "--for", "ready", "--timeout", timeout)
     assert late.code == 6
     assert (
         late.err
