@@ -88,7 +88,7 @@ def run(
         )
         work = whole.key(None if merged else stored, {path for own in owns for path in own.files}, digest_of)
         if merged is not None:
-            merged.begin(work, shared, digest(listing, *behind), around)
+            work = merged.begin(work, shared, digest(listing, *behind), around)
             name = identity.name_of(recipe, "merge")
         else:
             name = identity.name_of(

@@ -10,7 +10,7 @@ from cloudless.api.v1 import secret_pb2
 from cloudless.batch import definition, own_nodes, runs, world
 from cloudless.batch.core import batch_names
 from cloudless.batch.core.artifacts import SHARED_GROUP
-from cloudless.batch.core.facts import Facts
+from cloudless.batch.core.facts import FOR_ALL, Facts
 from cloudless.batch.model import MapOptions
 from cloudless.batch.remote import Remote
 from cloudless.batch.software import packages, wishes
@@ -85,7 +85,7 @@ class Submitter:
         told = lambda size: self._activity(f"sending the files for all items: {size / 1e6:.0f} MB")  # noqa: E731
         if not self._supply.on_demand:
             self._supply.store(self._supply.shared, told=told, may_exist=True)
-        (span,) = remote.write(f"{SHARED_GROUP}/{secrets.token_hex(8)}", [[archive]], told=told)
+        (span,) = remote.write(FOR_ALL + secrets.token_hex(8), [[archive]], told=told)
         self._put(replace(each, files=str(span)))
         self.is_defined = True
 

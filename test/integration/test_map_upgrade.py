@@ -1,4 +1,4 @@
-"""The results of the last release's batches across an upgrade."""
+"""A batch of the last release across an upgrade, and that release's client with the new fabric."""
 
 import os
 import subprocess
@@ -15,16 +15,20 @@ from cloudless.testing.waiting import until
 pytestmark = [pytest.mark.containerd, pytest.mark.soak, pytest.mark.timeout(600)]
 
 
-def test_results_of_the_last_release_count_after_an_upgrade(tmp_path, monkeypatch):
+@pytest.mark.parametrize("merges", [False, True], ids=["results", "merge"])
+def test_items_that_run_across_an_upgrade_have_their_results(tmp_path, monkeypatch, merges):
     require_containerd()
     old, new, node = LAST.programs(), Path(sys.executable).parent, AgentPlan("node", 1)
     (tmp_path / "project").mkdir()
     monkeypatch.chdir(tmp_path / "project")
-    Path("job.sh").write_text("cat $1 settings >$1.copy")
-    Path("settings").write_text("!")
+    Path("job.sh").write_text(
+        'until [ $1 = c -o -e "$CLOUDLESS_BATCH/go" ]; do sleep 0.1; done\ncat $1 settings.txt >$1.copy; rm $1'
+    )
+    Path("settings.txt").write_text("!")
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     for name in "abc":
         Path(name).write_text(name)
-    stored, merged = ("--results", "out", "--", "sh", "job.sh"), ("--merge", "--", "cp", "{}", "{}.merged")
+    command = (*(("--merge",) if merges else ("--results", "out")), "-j", "1", "--at-most-once", "--", "sh", "job.sh")
 
     with running_fabric(tmp_path / "fabric", tag="clmu", agents=[node], programs=old) as fabric:
 
@@ -33,17 +37,18 @@ def test_results_of_the_last_release_count_after_an_upgrade(tmp_path, monkeypatc
             words = [programs / "cloudlessctl", "map", *arguments]
             return subprocess.run(words, env=environment, capture_output=True, text=True, timeout=90).stderr
 
-        assert "1 of 1 items done" in run(old, "a", *stored)
-        assert "1 of 1 items done" in run(old, "a", *merged)
-        run(old, "b", "--detach", *stored)
-        until(lambda: "Succeeded" in fabric.ctl("get", "runs").stdout, timeout_s=120)
+        run(old, "a", "b", "--detach", *command)
+        (started,) = until(lambda: list(fabric.directory.glob("**/i*-*-*/pid")), timeout_s=120)
         fabric.programs = new
         fabric.stop_coordinator("c1")
         fabric.start_coordinator("c1")
         fabric.wait_coordinator("c1")
         fabric.stop("agent-node")
         fabric.start_agent(node)
-        for command in (stored, merged):
-            assert "1 had a result already" in run(new, *"abc", *command)
-    assert [Path("out", name, f"{name}.copy").read_text() for name in "abc"] == ["a!", "b!", "c!"]
-    assert [Path(f"{name}.merged").read_text() for name in "abc"] == list("abc")
+        (started.parents[1] / "go").touch()
+        until(lambda: "Succeeded" in fabric.ctl("get", "runs").stdout, timeout_s=120)
+        assert "2 of 2 items done" in run(new, "a", "b", "--detach", *command)
+        assert "1 of 1 items done" in run(old, "c", *command)
+    copies = {str(each): each.read_text() for each in Path().glob("**/*.copy")}
+    assert copies == {f"{name}.copy" if merges else f"out/{name}/{name}.copy": f"{name}!" for name in "abc"}
+    assert [name for name in "abc" if Path(name).exists()] == ([] if merges else list("abc"))

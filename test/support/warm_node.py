@@ -26,11 +26,12 @@ from cloudless.agent.steps.batches.directory import Directory
 from cloudless.agent.steps.batches.environment import Environment
 from cloudless.agent.steps.batches.feeder import Feeder
 from cloudless.agent.steps.batches.runner import ShellRunner
+from cloudless.agent.steps.batches.views.archived import source_for
 from cloudless.agent.steps.batches.views.mounted import Container as Reach
-from cloudless.agent.steps.batches.views.source import Source
 from cloudless.api.v1 import artifact_pb2
 from cloudless.api.v1 import batch_pb2 as pb
 from cloudless.batch.core.artifacts import Packer, Span
+from cloudless.batch.core.facts import FOR_ALL
 from cloudless.batch.files import named, view
 from cloudless.batch.files.answers import Answers
 from cloudless.batch.files.contents import Catalogue, Content
@@ -88,7 +89,7 @@ class Node:
         is_visible = view.Visibility(())
         sent = named.command_of(words or ["true"], (), (), is_visible).named
         self.answers = Answers(*view.opened([sent], is_visible, Catalogue()), self._supply, withheld)
-        return self.store([self.answers.for_all(sent).encode()])
+        return self.store([self.answers.for_all(sent).encode()], FOR_ALL)
 
     def _supply(self, group: str, content: Content) -> Span:
         span = Span.supplied(group, content.size, content.digest)
@@ -115,8 +116,8 @@ class Node:
                     found.append(each)
         return found
 
-    def store(self, pieces: Iterable[bytes]) -> str:
-        packer = Packer(f"in/{len(self.parts)}")
+    def store(self, pieces: Iterable[bytes], prefix: str = "in/") -> str:
+        packer = Packer(f"{prefix}{len(self.parts)}")
         self.parts |= {(packer.name, at): data for at, data in [*packer.add(b"".join(pieces)), *packer.rest()]}
         return str(packer.end_content())
 
@@ -145,7 +146,7 @@ class Node:
         runner = ShellRunner(
             Directory(self.path),
             each,
-            Source(store, self.path.with_name("views") / "store"),
+            source_for(each, store, self.path.with_name("views") / "store"),
             store=store,
             checkpoints=store,
             environment=Environment(each, platform="", own_python=True, seen_at=str(self.path)),

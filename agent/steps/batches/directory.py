@@ -22,7 +22,9 @@ import msgspec
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.batches.feeder import Task
 from cloudless.agent.steps.batches.script import CHECKPOINT, STDIN, TMP, name_of
+from cloudless.agent.steps.batches.views.base import WORK
 from cloudless.agent.steps.shared_files import entered, regular, remove
+from cloudless.host.files import opened
 from cloudless.host.trees import empty_tree
 
 _SPARES: Final = "spares"
@@ -32,7 +34,8 @@ _SCRIPT_BYTES_MAX: Final = 4 * 2**20
 
 
 class Recovered(NamedTuple):
-    """Describes an item that an earlier agent has staged. `slot` is 0 unless it has started."""
+    """Describes an item that an earlier agent has staged. `slot` is 0 unless it has started. An item that release
+    0.4 has started has the slot -1, and its own copy of the files in `work`."""
 
     task: Task
     slot: int
@@ -43,6 +46,20 @@ class Recovered(NamedTuple):
 def is_agents(name: str) -> bool:
     """Returns whether an entry of the batch's directory is an item's, or one that the agent keeps for items."""
     return bool(_AGENTS.fullmatch(name))
+
+
+def has_lost_items(path: Path) -> bool:
+    """Returns whether the replica has items that no view can take over. The loop of release 0.3 makes no `user`, and
+    that of 0.4 notes no slots, which only the items of its own release can do without."""
+    names = os.listdir(path)
+    if batch_shell.USER not in names:
+        return any(map(is_agents, names))
+    with opened(path, os.O_RDONLY | os.O_DIRECTORY) as root:
+        for name in filter(_ITEM.fullmatch, names):
+            with contextlib.suppress(OSError), entered(root, name) as item:
+                if len(_read(item, "pid", 32).split()) == 1 and not {WORK, TMP} <= set(os.listdir(item)):
+                    return True
+    return False
 
 
 def _read(parent: int, name: str, bytes_max: int) -> bytes:
@@ -94,8 +111,12 @@ class Directory:
                     task = msgspec.json.decode(_read(item, "run", _SCRIPT_BYTES_MAX).partition(b"\n")[0][1:], type=Task)
                     started = _read(item, "pid", 32).split()  # the process and the slot
                     started_ns = os.stat("pid", dir_fd=item).st_mtime_ns if started else 0
-                    slot = int(started[1] if started[1:] else len(started))
-                    found.append(Recovered(task, slot, bool(_read(item, "status", 1)), started_ns))
+                    slot, has_ended = int(started[1]) if started[1:] else -len(started), bool(_read(item, "status", 1))
+                    is_staged_by_0_4 = not started and WORK in os.listdir(item)
+                if is_staged_by_0_4:
+                    remove(self.root, name)
+                else:
+                    found.append(Recovered(task, slot, has_ended, started_ns))
             except OSError, ValueError:
                 remove(self.root, name)
         return found

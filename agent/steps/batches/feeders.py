@@ -15,7 +15,7 @@ from cloudless.agent.runtime import batch_shell
 from cloudless.agent.runtime_api import ExecRequest, Runtime, Sandbox, StepDirectory
 from cloudless.agent.steps.artifacts import Artifacts, blocking
 from cloudless.agent.steps.batches import output
-from cloudless.agent.steps.batches.directory import Directory
+from cloudless.agent.steps.batches.directory import Directory, has_lost_items
 from cloudless.agent.steps.batches.environment import Environment
 from cloudless.agent.steps.batches.feeder import Feeder
 from cloudless.agent.steps.batches.item_watch import Gauges, ItemWatch
@@ -23,8 +23,8 @@ from cloudless.agent.steps.batches.runner import ShellRunner
 from cloudless.agent.steps.batches.script import name_of
 from cloudless.agent.steps.batches.transfers import Sharing, Transfers
 from cloudless.agent.steps.batches.usage import Meter
+from cloudless.agent.steps.batches.views.archived import source_for
 from cloudless.agent.steps.batches.views.mounted import Container
-from cloudless.agent.steps.batches.views.source import Source
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1.session_pb2 import ItemOutputOpen
 from cloudless.batch.core import batch_names, batches
@@ -118,6 +118,9 @@ class Feeders:
         each, platform = spec.batch.each, batch_shell.python_platform()
         sandbox = Sandbox(replica_id, assignment.namespace, assignment.workload, assignment.generation, spec)
         shared = await self.runtime.step_directory(sandbox)
+        if await blocking(has_lost_items, shared.path):
+            self.evict(replica_id, "its node was upgraded")
+            return
         if not is_process and spec.containers[0].image != batch_names.IMAGE:
             platform = batches.image_platform(platform)
         kept = self.sharing.cache, assignment.namespace
@@ -127,7 +130,7 @@ class Feeders:
         runner = ShellRunner(
             directory := Directory(shared.path),
             each,
-            Source(transfers, shared.path.with_name(_VIEWS) / "store"),
+            source_for(each, transfers, shared.path.with_name(_VIEWS) / "store"),
             store=transfers,
             checkpoints=Artifacts(replica_id, use),
             environment=environment,

@@ -5,6 +5,7 @@ import contextlib
 import os
 import posixpath
 import re
+import secrets
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from pathlib import Path
@@ -20,6 +21,7 @@ from cloudless.agent.steps.batches.feeder import Collected, Task
 from cloudless.agent.steps.batches.result import Changes, Packing
 from cloudless.agent.steps.batches.script import CHECKPOINT, STDIN, Scripts, name_of
 from cloudless.agent.steps.batches.slots import Slots
+from cloudless.agent.steps.batches.views import archived
 from cloudless.agent.steps.batches.views.base import WORK, Views, trace_of
 from cloudless.agent.steps.batches.views.mounted import Container, MountedViews
 from cloudless.agent.steps.batches.views.source import Refused, Source
@@ -29,7 +31,7 @@ from cloudless.agent.steps.shared_files import entered, remove
 from cloudless.archive import tarstream
 from cloudless.batch.core import artifacts, batch_files, batches
 from cloudless.batch.core.artifacts import Span
-from cloudless.batch.core.facts import Facts, Layout
+from cloudless.batch.core.facts import Layout
 from cloudless.core.replacing import replace
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound
@@ -39,7 +41,6 @@ log = structlog.get_logger(__name__)
 
 _RETRY_S: Final = 5.0
 _POLL_S: Final = 0.01
-_OF_0_4: Final = "release 0.4 has sent it; repeat the command with the current cloudlessctl"
 _EXPLAINING: Final = (
     batch_files.FILE_NOT_SENT,
     batch_files.NO_TRUE_VIEW,
@@ -81,7 +82,7 @@ class ShellRunner:
     def __post_init__(self) -> None:
         self._slots, self._directory_lock = Slots(self.directory), asyncio.Lock()
         self._resources = contextlib.AsyncExitStack()
-        self._problem, self._is_of_0_4 = "", False
+        self._problem, self._started_by_0_4 = "", set[str]()
 
     @property
     def problem(self) -> str:
@@ -112,27 +113,21 @@ class ShellRunner:
                 self._problem = ""
         self._problem, found = "", await blocking(self.directory.recover)
         for item in found:
-            if self._is_of_0_4:
-                self._slots.faults[name_of(item.task)] = InvalidArgument(_OF_0_4, reason=batches.INPUT_MISSING)
-            elif not item.slot or not self._views.is_mounted:
+            if not item.slot or not self._views.is_mounted:
                 with contextlib.suppress(NotFound, OSError, ValueError, InvalidArgument):  # its view asks again
                     await self._hold_files(item.task)
+        self._started_by_0_4 = {name_of(item.task) for item in found if item.slot < 0}
         return await self._slots.open(self._views, found)
 
     async def _install(self) -> None:
         each, source = self.each, self.source
         source.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        try:
-            told = await source.load(each.files) if each.files else Facts()
-        except ValueError:
-            told = Facts()
-        self._is_of_0_4, layout = told.layout is None, told.layout or Layout()
+        told, shared, _ = await source.take(each.files, fetches=False)
+        layout, self._for_all = told.layout or Layout(), list(told.entries)
         each = self.each = replace(each, directory=layout.directory)  # whose name need not be Unicode
-        await source.hold(told, fetches=False)
         await self.environment.install(self.directory.root, self.store)
         while not self.directory.has_loop():  # noqa: ASYNC110 - the loop makes a file, in another process
             await asyncio.sleep(_POLL_S)
-        shared = {*told.data, *told.spans}
         views = self._views = await self._open_views(layout, shared)
         self._works = self._resources.enter_context(opened(views.directory, os.O_RDONLY | os.O_DIRECTORY))
         lines = self.environment.shell_lines()
@@ -141,7 +136,7 @@ class ShellRunner:
         self._packing = Packing(each, layout, self.mask, source.known_entry, None if views.is_mounted else root)
 
     async def _open_views(self, layout: Layout, shared: Collection[str]) -> Views:
-        if self.container is not None and not self._is_of_0_4:
+        if self.container is not None and not self.source.is_archived:
             mounted = MountedViews(self.source.directory.parent, self.source, layout, self.container)
             self._resources.push_async_callback(mounted.close)
             try:
@@ -161,8 +156,7 @@ class ShellRunner:
             stop=self._slots.interrupt,
         )
         self._resources.push_async_callback(stand_ins.close)
-        if not self._is_of_0_4:
-            await stand_ins.open()
+        await stand_ins.open()
         return stand_ins
 
     def listen(self, on_end: Callable[[Task], None]) -> None:
@@ -172,7 +166,7 @@ class ShellRunner:
         """Prepares the items' directories and downloads their files; a failure raises InvalidArgument."""
 
         def commit(task: Task) -> None:
-            script = self._scripts.of(task, self._files[name_of(task)].given if task.item.tree else ())
+            script = self._scripts.of(task, self._files[name_of(task)].given if task.item.has_files else ())
             self.directory.commit(task, script, is_durable=self.each.at_most_once)
 
         def prepare() -> None:
@@ -181,8 +175,6 @@ class ShellRunner:
                 if not _has_downloads(task):
                     commit(task)
 
-        if self._is_of_0_4:
-            raise InvalidArgument(_OF_0_4, reason=batches.INPUT_MISSING)
         try:
             async with self._directory_lock:
                 await blocking(prepare)
@@ -206,16 +198,19 @@ class ShellRunner:
 
     async def _hold_files(self, task: Task) -> None:
         item = task.item
-        told = await self.source.load(item.tree) if item.tree else Facts()
+        told, _, held = await self.source.take(item.tree, fetches=True)
         given = {path for path, entry in told.entries.items() if entry is not None}
-        files = self._files[name_of(task)] = _Files(given, await self.source.hold(told, fetches=True), [])
-        if item.object:
+        self._files[name_of(task)] = _Files(given, held, [])
+        if item.object or item.file:
             if not (parts := tarstream.parts(item.text)):
                 raise InvalidArgument(f"{item.text[:200]!r} is no path in the item's directory", reason="BadInput")
             given.add(path := posixpath.join(self.each.directory, *parts))
-            files.held.append(
-                await self.source.hold_file(path, lambda to: self.read_object(item, to.parent, (to.name,)))
-            )
+            partial = self.source.directory / secrets.token_hex(8)
+            if item.object:
+                await self.read_object(item, partial.parent, (partial.name,))
+            else:
+                await self.source.download(item.file, partial)
+            held.append(await self.source.hold_file(path, partial))
 
     def start(self, task: Task, slot: int) -> None:
         self._slots.start(task, slot, files.given if (files := self._files.get(name_of(task))) else ())
@@ -230,15 +225,17 @@ class ShellRunner:
 
     def _examine(self, task: Task) -> Changes:
         try:
-            changes = Changes()
-            if (trace := trace_of(self._works, name := name_of(task))) is not None:
+            changes, name = Changes(), name_of(task)
+            if name in self._started_by_0_4:
+                archived.leave_changes(self._works, name, (*self._for_all, *self._files[name].given), self.source)
+            if (trace := trace_of(self._works, name)) is not None:
                 if name in self._files:
                     self._files[name].read.extend(
                         state for state in trace.seen.values() if artifacts.DIGEST.fullmatch(state)
                     )
                 with entered(self._works, name) as place:
                     changes = self._packing.changes(place, trace)
-            if not self._views.is_mounted:
+            if not (self._views.is_mounted or self.source.is_archived):
                 with entered(self.directory.root, name) as item:
                     changes.problem = changes.problem or self._packing.strays(item)
         except OSError as error:

@@ -47,7 +47,7 @@ class Scripts:
         self._each = replace(each, command=tuple(self._moved(word, shared) for word in each.command))
         self._invoker = Invoker(self._each)
         # An image may have directories of the same names as the user's.
-        users = layout.places if each.home else (layout.home, "/tmp")  # noqa: S108
+        users = layout.places if each.home or not layout.places else (layout.home, "/tmp")  # noqa: S108
         places = "|".join(map(re.escape, (*users, *layout.required)))
         self._users_path = re.compile(rf"(?<![\w./}}$~-])({places or '(?!)'})(?![\w.-])[^\s'\"]*")
 

@@ -64,12 +64,12 @@ class Slots:
         last = {_view_of(item.task, item.slot): item.task for item in started}
         for task, number, has_ended, _ in started:
             slot = _view_of(task, number)
-            is_inside = last[slot] is task and not (views.directory / name_of(task) / TRACE).exists()
+            is_inside = number > 0 and last[slot] is task and not (views.directory / name_of(task) / TRACE).exists()
             self._started[name_of(task)] = _Started(task, slot if is_inside else 0)
             self._unread += f"{name_of(task)}\n".encode() if has_ended else b""
             if is_inside:
                 await views.adopt(slot)
-        return sorted(((item.task, item.slot) for item in found), key=lambda pair: not self.slot_of(pair[0]))
+        return sorted(((item.task, abs(item.slot)) for item in found), key=lambda pair: not self.slot_of(pair[0]))
 
     def listen(self, on_end: Callable[[Task], None]) -> None:
         self._on_end = on_end

@@ -36,6 +36,7 @@ class Item(msgspec.Struct, frozen=True, omit_defaults=True):
     text: str = msgspec.field(name="v")  # what {} stands for
     number: int = msgspec.field(name="n", default=0)
     key: str = msgspec.field(name="k", default="")  # by which a client knows it again
+    file: str = msgspec.field(name="f", default="")  # in runs of release 0.3: the span with the file at the path `text`
     object: str = msgspec.field(name="o", default="")  # the key in the job's bucket of the file at the path `text`
     rows: tuple[tuple[str, ...], ...] = msgspec.field(name="r", default=())  # its values, if the command has a `form`
     stdin: str = msgspec.field(name="i", default="")  # the span with its standard input
@@ -46,7 +47,7 @@ class Item(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def has_files(self) -> bool:
         """Returns whether a node has to download anything for the item."""
-        return bool(self.object or self.stdin or self.tree)
+        return bool(self.file or self.object or self.stdin or self.tree)
 
 
 class Output(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -19,6 +19,7 @@ TREE: Final = "tree"  # all listings of the project at once, for a node that can
 OWN_GROUP: Final = "own"  # of artifacts that only the user's own machines may read
 # What a client has told its nodes so far, which it leaves for all of them and for the user's own when it detaches.
 LEFT_BEHIND: Final = ("shared/told", f"{OWN_GROUP}/told")
+FOR_ALL: Final = "shared/facts-"  # begins the name of the facts for all items; earlier releases stored an archive
 ADDED: Final = "/.cloudless"  # the directory of a view that is not the user's
 PROGRAMS: Final = f"{ADDED}/programs"  # last on an item's PATH, with a name for each program that the user has
 # The state of a path is one of these, the digest of a file that was read, or the stamp of an entry that was not.
@@ -113,7 +114,7 @@ class Facts(msgspec.Struct, omit_defaults=True):
 
     @classmethod
     def decode(cls, data: bytes) -> Facts:
-        """Raises ValueError, also for the archives of release 0.4."""
+        """Raises ValueError."""
         try:
             return msgspec.convert(json.loads(zlib.decompressobj().decompress(data, _BYTES_MAX)), cls)
         except (zlib.error, msgspec.ValidationError, RecursionError) as error:

@@ -92,10 +92,11 @@ class MergeJournal:
                 line.item, after, earlier.original if earlier and earlier.state == before else before
             )
 
-    def begin(self, work: str, shared: Mapping[str, str], packages: str, world: str = "") -> None:
+    def begin(self, work: str, shared: Mapping[str, str], packages: str, world: str = "") -> str:
         """Records the current work, and finds which earlier works still match it. `shared` has the digests of the files
-        that all items get, and `packages` stands for their environment."""
-        self._work, self.shared = work, shared
+        that all items get, and `packages` stands for their environment. Returns the work for the keys of items: a
+        matching one of release 0.4, whose results may still be in the fabric."""
+        self.shared = shared
         if work not in self._works:
             given = {encoded(path): digest for path, digest in shared.items()}
             self.journal.record([line := _Line(work=work, source=packages, world=world, given=given)])
@@ -104,6 +105,9 @@ class MergeJournal:
             name: line.source == packages and line.world in ("", world) and self._has_same_files(line, shared)
             for name, line in self._works.items()
         }
+        of_0_4 = (name for name, line in reversed(self._works.items()) if self._is_current[name] and not line.world)
+        self._work = next(of_0_4, work)
+        return self._work
 
     def apply(
         self,

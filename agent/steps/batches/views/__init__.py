@@ -2,6 +2,7 @@
 
 base       what both kinds of view offer, and the trace of an item
 source     asks the client about files, and stores their contents
+archived   reads the files of a batch that an earlier release has stored
 mounted    views at the user's own paths, in which an open waits for the content
 mounts     the system calls for those
 offline    keeps the copies of slow items from the network

@@ -7,7 +7,7 @@ neither.
 
 import contextlib
 import os
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Protocol
@@ -67,6 +67,11 @@ class Trace:
     listed: list[str] = field(default_factory=list)
     refusals: list[Refusal] = field(default_factory=list)
     is_networked: bool = False  # it, or another item of its replica, has opened a connection
+
+
+def write_trace(place: int, states: Iterable[tuple[str, str]]) -> None:
+    with open(os.open(TRACE, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=place), "wb") as file:
+        file.write(os.fsencode("".join(f"{path}\0{state}\0" for path, state in states)))
 
 
 def trace_of(directory: int, item: str) -> Trace | None:

@@ -10,9 +10,9 @@ import posixpath
 import secrets
 import weakref
 from collections import Counter, deque
-from collections.abc import Awaitable, Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from cloudless.agent.steps.artifacts import blocking
 from cloudless.aio.backoff import Backoff
@@ -40,8 +40,18 @@ class Refused(Exception):
         self.refusal = refusal
 
 
+class Taken(NamedTuple):
+    """Holds facts, the paths of the files whose contents came with them, and the digests that `release` must get."""
+
+    told: Facts
+    files: set[str]
+    held: list[str]
+
+
 class Source:
     """`directory` gets the contents. The methods that ask raise Refused, OSError and ValueError."""
+
+    is_archived = False
 
     def __init__(self, store: Store, directory: Path) -> None:
         self._store, self.directory = store, directory
@@ -57,14 +67,21 @@ class Source:
     def problem(self) -> str:
         return batches.CLIENT_AWAY if self._waiting else ""
 
-    async def load(self, span: str) -> Facts:
-        """Downloads facts. Raises NotFound."""
+    async def take(self, span: str, *, fetches: bool) -> Taken:
+        """Learns the facts in a span, and keeps their contents. Raises NotFound."""
+        told = await self._load(span) if span else Facts()
+        return Taken(told, {*told.data, *told.spans}, await self._hold(told, fetches=fetches))
+
+    async def download(self, span: str, path: Path) -> None:
+        with path.open("wb") as file:
+            await self._store.read(Span.parse(span), file.write)
+
+    async def _load(self, span: str) -> Facts:
         data = bytearray()
         await self._store.read(Span.parse(span), data.extend)
         return Facts.decode(bytes(data))
 
-    async def hold(self, given: Facts, *, fetches: bool) -> list[str]:
-        """Learns facts, and keeps their contents until `release` gets the returned digests. Raises NotFound."""
+    async def _hold(self, given: Facts, *, fetches: bool) -> list[str]:
         digests = await self._learn(given, holds=True)
         try:
             for text in given.spans.values() if fetches else ():
@@ -74,13 +91,12 @@ class Source:
             raise
         return digests
 
-    async def hold_file(self, path: str, write: Callable[[Path], Awaitable[None]]) -> str:
-        """Adds a file that does not come from the client, and returns its digest, as `hold` does."""
-        await write(partial := self.directory / secrets.token_hex(8))
-        self._digests[path] = digest = await blocking(_digest_of, partial)
-        self.known.entries[path] = Entry(0o100644, (status := partial.stat()).st_size, status.st_mtime_ns)
+    async def hold_file(self, path: str, partial: Path) -> str:
+        """Moves a content from `partial` in the directory to the others, and returns its digest, for `release`."""
+        digest, status = await blocking(_examined, partial)
+        self._digests[path], self.known.entries[path] = digest, Entry(0o100644, status.st_size, status.st_mtime_ns)
         self._holders[digest] += 1
-        partial.replace(self.directory / digest)
+        os.replace(partial, self.directory / digest)
         return digest
 
     def release(self, held: Iterable[str], read: Iterable[str]) -> None:
@@ -100,6 +116,10 @@ class Source:
         directory, name = posixpath.split(path)
         entry = self.known.entries.get(path) or self.known.listings.get(directory, {}).get(name)
         return entry if entry is not None and entry.size >= 0 else None
+
+    def has_content(self, path: str) -> bool:
+        """Returns whether a file's content has come, or can be fetched without a question."""
+        return path in self._digests
 
     async def entry(self, path: str) -> Entry | None:
         directory, name = posixpath.split(path)
@@ -148,15 +168,14 @@ class Source:
             if not (path := self.directory / span.digest).exists():
                 partial = path.with_suffix(".new")
                 try:
-                    with partial.open("wb") as file:
-                        await self._store.read(span, file.write)
+                    await self.download(str(span), partial)
                     partial.replace(path)
                 finally:
                     partial.unlink(missing_ok=True)
 
     async def _learn(self, told: Facts, *, holds: bool = False) -> list[str]:
         """Adds to what is known, stores the contents that came with it, and returns the digests of all."""
-        told = await self.load(told.more) if told.more else told
+        told = await self._load(told.more) if told.more else told
         digests = {path: Span.parse(text).digest for path, text in told.spans.items()}
         for path, data in told.data.items():
             (digest := Digest()).update(data)
@@ -202,9 +221,9 @@ class Source:
                     self._left_behind[name] = data
 
 
-def _digest_of(path: Path) -> str:
+def _examined(path: Path) -> tuple[str, os.stat_result]:
     with path.open("rb") as file:
-        return digest_of(file.fileno())
+        return digest_of(file.fileno()), path.stat()
 
 
 def digest_of(file: int) -> str:

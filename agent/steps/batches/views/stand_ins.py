@@ -18,7 +18,7 @@ from typing import Final
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.artifacts import blocking
 from cloudless.agent.steps.batches.views import watch
-from cloudless.agent.steps.batches.views.base import DELETED, LISTED, TRACE, WORK, refused
+from cloudless.agent.steps.batches.views.base import DELETED, LISTED, WORK, refused, write_trace
 from cloudless.agent.steps.batches.views.beyond import Beyond
 from cloudless.agent.steps.batches.views.lookups import Looked, Lookups
 from cloudless.agent.steps.batches.views.source import Refused, Source
@@ -278,8 +278,7 @@ class StandInViews:
             remove(place, WORK)
             with entered(place, WORK, make=True) as work:
                 tree.take(use, work)
-            with open(os.open(TRACE, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=place), "wb") as file:
-                file.write(os.fsencode("".join(f"{path}\0{state}\0" for path, state in states)))
+            write_trace(place, states)
 
     async def adopt(self, slot: int) -> None:
         self._new_tree(slot).entries = dict(self._entries)
