@@ -62,3 +62,9 @@ def is_network_directory(directory: Path, mount_table: Path = Path("/proc/self/m
     types = {re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), line[1]): line[2] for line in lines}
     nearest = max(filter(directory.resolve().is_relative_to, types), key=len, default="")
     return types.get(nearest) in _NETWORK_FILE_SYSTEMS
+
+
+def system_identity() -> str:
+    """Returns a value that is equal only for processes which see the same installed programs. Raises OSError."""
+    status = os.stat("/usr")
+    return f"{machine_id()} {status.st_dev} {status.st_ino}"

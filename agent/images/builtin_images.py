@@ -289,6 +289,7 @@ def _add_script_paths(layer: tarfile.TarFile) -> None:
         ("usr/share", "../share"),
         ("bin/python3", python),
         ("bin/python", python),
+        ("python/bin/python", "python3"),
     ):
         entry = _entry(name, kind=tarfile.SYMTYPE)
         entry.linkname = target

@@ -27,6 +27,7 @@ from cloudless.batch.outputs import merge_log
 from cloudless.batch.outputs.collection import Collector
 from cloudless.batch.outputs.merge import Merger
 from cloudless.batch.outputs.merge_journal import ABSENT, MergeJournal
+from cloudless.batch.outputs.printing import Printer
 from cloudless.batch.outputs.results import Results
 from cloudless.batch.planning import Planner, digest
 from cloudless.batch.remote import Remote
@@ -51,7 +52,7 @@ def run(
     """Runs the command for each input that has no result yet, and returns a summary. Blocks. A failed item is no error.
     Raises CloudlessError, and OSError for a local file."""
     _check(command, options)
-    state.remove_old_failures()
+    state.remove_old_records()
     merge_log.recover()
     catalogue, recipe = Catalogue(), identity.recipe_of(command, options)
     with contextlib.ExitStack() as stack:
@@ -109,6 +110,8 @@ def run(
         if merged is not None:
             is_visible.is_hidden_output = merged.made_by({plan.item.name for plan in planned}).__contains__
         summary = MapSummary(name, len(items), earlier=len(items) - len(planned))
+        if merged is not None and stored is None and isinstance(observer, Printer):
+            observer.results = merged.outputs
         observer.planned(items, [plan.item.number for plan in planned])
         inbox = Inbox(state.inbox_of(name, journal.directory if journal else None), is_durable=options.at_most_once)
         on_wait = lambda cause: observer.activity(summary, f"waiting: {cause}")  # noqa: E731

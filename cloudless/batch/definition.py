@@ -14,6 +14,7 @@ from cloudless.batch.model import MapOptions
 from cloudless.core import batch_variables
 from cloudless.core import spec as s
 from cloudless.core.batch import BATCH_LABEL
+from cloudless.core.nodes.own_machines import OWN_SELECTOR
 from cloudless.core.replacing import replace
 from cloudless.core.rules.defaults import MEMORY_REQUEST_BYTES
 from cloudless.resources.workflow import model as w
@@ -67,7 +68,7 @@ def _resources(options: MapOptions) -> s.Resources:
 
 
 def request_of(
-    namespace: str, name: str, each: s.BatchCommand, options: MapOptions, *, bucket: str = ""
+    namespace: str, name: str, each: s.BatchCommand, options: MapOptions, *, bucket: str = "", only_own: bool = False
 ) -> workflow_pb2.PutWorkflowRequest:
     """Builds the request that defines a batch's workflow. Without an image, a node that runs none uses its own
     programs, in the sandbox of processes."""
@@ -87,7 +88,7 @@ def request_of(
         priority=PRIORITY,
         containers=(container,),
         shm_size_bytes=options.shm_size_bytes,
-        placement=s.Placement(node_selector=dict(options.node_selector)),
+        placement=s.Placement(node_selector={**options.node_selector, **(OWN_SELECTOR if only_own else {})}),
         termination=s.Termination(grace_period_ms=1000),
         security_context=s.SecurityContext(allow_unsandboxed=True) if options.allow_unsandboxed else None,
         image_pull_secrets=tuple(map(s.SecretReference, options.pull_secrets)),

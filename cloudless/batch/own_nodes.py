@@ -37,7 +37,7 @@ def settle(remote: Remote, observer: Observer, selector: Mapping[str, str] = {})
     own = [node.id for node in nodes if own_machines.is_own(node)]
     unanswered = [node for node in nodes if not own_machines.is_answered(node)]
     for node in unanswered if unanswered and _is_admin(remote) else ():
-        answer = _is_this_computer(node) or observer.confirm(own_machines.question(f"node/{node.id}"))
+        answer = is_this_computer(node) or observer.confirm(own_machines.question(f"node/{node.id}"))
         if answer is not None:
             labels = own_machines.label_for(own=answer)
             remote.call(rpc.UpdateNode, control_pb2.UpdateNodeRequest(id=node.id, set_labels=labels))
@@ -51,7 +51,7 @@ def _is_admin(remote: Remote) -> bool:
     return any(binding.role == types_pb2.ROLE_ADMIN and binding.namespace == "*" for binding in bindings)
 
 
-def _is_this_computer(node: types_pb2.Node) -> bool:
+def is_this_computer(node: types_pb2.Node) -> bool:
     """Returns whether an agent on this computer has the node's certificate. The CA chooses its random serial number,
     whereas the host name and the boot id are the node's own claims."""
     for state in _STATES:

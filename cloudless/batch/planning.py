@@ -61,7 +61,7 @@ class Planner:
             if state == "missing" or completes or (state == "outdated" and options.existing == "overwrite"):
                 todo.append(planned)
             elif self.merged is not None:
-                printed += self.merged.has_printed(item.name)
+                printed += self.merged.has_lost_output(item.name)
         if outdated and options.existing == "refuse":
             where = self.results.root if self.results and not self.merged else "this directory"
             raise FailedPrecondition(
@@ -74,7 +74,7 @@ class Planner:
             what = f"files are gone from {counted(incomplete, 'result')}"
             self.observer.note(f"note: {what}, and are made again; --keep leaves such results as they are")
         if printed:
-            what = f"the output of {counted(printed, 'item')} with a result is not printed again"
+            what = f"the output of {counted(printed, 'item')} with a result is no longer kept, and is not printed"
             self.observer.note(f"warning: {what}; --results keeps outputs")
         if items and items[-1].block and self.results and (old := self.results.blocks_after(len(items))):
             if options.existing != "overwrite":

@@ -12,6 +12,7 @@ from typing import Final
 
 STATE: Final = ".cloudless-map"  # in a results directory
 FAILED: Final = "failed"
+OUTPUTS: Final = "outputs"  # of merged items, laid out as a directory of results
 INBOXES: Final = "received"
 _LOCKS: Final = "locks"
 _KEPT_S: Final = 30 * 86_400
@@ -49,9 +50,10 @@ def exclusively(name: str, *, on_wait: Callable[[], None]) -> Iterator[None]:
         yield
 
 
-def remove_old_failures() -> None:
-    """Deletes the old records of failed items in the state directories of all batches."""
-    _remove_old(directory_of("").glob(f"*/{FAILED}"))
+def remove_old_records() -> None:
+    """Deletes the old files of failed items and outputs of merged ones, in the state directories of all batches."""
+    for name in (FAILED, OUTPUTS):
+        _remove_old(directory_of("").glob(f"*/{name}"))
 
 
 def _remove_old(paths: Iterable[Path]) -> None:

@@ -45,12 +45,15 @@ class Submitter:
         self._supply = supply
         self._prepared: tuple[BatchCommand, bytes] | None = None
         self._granted: set[str] = set()
+        self._uses_system = False
         self.is_defined = False
 
     def prepare(self) -> tuple[BatchCommand, bytes]:
         """Adds what all items get to the supply, and sends nothing. Returns the command, and those facts."""
         if self._prepared is None:
             each = self._with_environments(self._each, self._requirements) if self._requirements else self._each
+            for path, local in world.locale_files(self._options):
+                self._supply.answers.project.add(path, local)
             self._prepared = each, self._files().encode()
         return self._prepared
 
@@ -58,13 +61,20 @@ class Submitter:
         """Adds the packages of programs that items have lacked, for the next `define`. Returns False if one of them
         cannot be had, or has gone along already. The names come from nodes, so only a well-known program counts, or
         one that the user has."""
-        specs, before = set(map(wishes.spec_for, names)), self._requirements or packages.Requirements(None, None)
-        if "" in specs or specs.issubset(before.wishes):
+        found, before = list(map(wishes.wish_for, names)), self._requirements or packages.Requirements(None, None)
+        new = {wish.package: wish._replace(is_certain=True) for wish in found if wish is not None}
+        if not all(found) or set(new.values()).issubset(before.wishes) or packages.NODES_OWN in self._options.programs:
             return False
-        self._requirements = before._replace(wishes=tuple(sorted({*before.wishes, *specs})), notes=())
+        wished = {wish.package: wish for wish in before.wishes} | new
+        self._requirements = before._replace(wishes=tuple(sorted(wished.values())), notes=())
         self.forget()
-        self.prepare()
-        return specs <= self._granted
+        try:
+            self.prepare()
+        except FailedPrecondition as error:
+            self._note(f"note: {error.message}; {error.remedy}")
+            self._requirements = before._replace(notes=())
+            return False
+        return new.keys() <= self._granted
 
     def forget(self) -> None:
         """Makes the next items run under a new definition, with new facts."""
@@ -93,13 +103,17 @@ class Submitter:
         """Builds the batch's packages and programs, and returns the command with them and their variables."""
         from cloudless.batch.software import (  # most batches need neither, and they are slow to import
             environments,
+            hosts,
             targets,
         )
 
         store = lambda content: str(self._supply.add(SHARED_GROUP, content))  # noqa: E731
         built = environments.Environments(self._options, store=store, note=self._note)
-        built.build(requirements, targets.targets_of(self._selected_nodes(), self._options))
-        self._granted = built.granted
+        nodes = own_nodes.selected(self._remote, self._options.node_selector)
+        platforms = targets.targets_of(map(hosts.features_of, nodes), self._options)
+        built.build(requirements, platforms, hosts.among(nodes, self._options))
+        self._granted, self._uses_system = built.granted, built.uses_system
+        self._supply.answers.project.show_system(built.uses_system)
         return replace(
             each, packages=built.packages, programs=built.programs, env={**requirements.variables, **each.env}
         )
@@ -115,7 +129,9 @@ class Submitter:
     def _put(self, each: BatchCommand) -> None:
         """Stores the batch's workflow with this command. Raises FailedPrecondition if the fabric is too old for it."""
         remote = self._remote
-        request = definition.request_of(remote.namespace, remote.workflow, each, self._options, bucket=self._bucket)
+        request = definition.request_of(
+            remote.namespace, remote.workflow, each, self._options, bucket=self._bucket, only_own=self._uses_system
+        )
         try:
             stored = remote.call(rpc.PutWorkflow, request).workflow
         except PermissionDenied as error:
@@ -132,8 +148,3 @@ class Submitter:
                 reason="UpgradeRequired",
                 remedy="run `cloudlessctl upgrade`",
             )
-
-    def _selected_nodes(self) -> list[dict[str, str]]:
-        """Returns the feature details of each node that the selector admits, or of all nodes if it admits none yet."""
-        nodes = own_nodes.selected(self._remote, self._options.node_selector)
-        return [{feature.name: feature.detail for feature in node.device.features} for node in nodes]

@@ -15,9 +15,12 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
+from cloudless.batch.core import facts
 from cloudless.batch.model import MapOptions
 from cloudless.core import batch_variables
 from cloudless.errors import InvalidArgument
+from cloudless.host import caches, locales
+from cloudless.host.files import write_atomic
 
 _NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _ZONE_IN_PATH: Final = re.compile(r"/zoneinfo[^/]*/(?:posix/)?(.+)")
@@ -34,6 +37,11 @@ _OF_THIS_MACHINE: Final = re.compile(
     |(LOCAL)?APPDATA|COMSPEC|PATHEXT|SYSTEM(ROOT|DRIVE)|WINDIR|PROGRAM(DATA|FILES|W6432)|USERPROFILE|OS""",
     re.VERBOSE,
 )
+# Python and the shell's tools, which every item has, change their output for these.
+_OF_TOOLS: Final = """
+    PYTHONHASHSEED PYTHONIOENCODING PYTHONOPTIMIZE PYTHONUTF8 SOURCE_DATE_EPOCH POSIXLY_CORRECT TIME_STYLE QUOTING_STYLE
+    BLOCK_SIZE BLOCKSIZE GZIP BZIP2 XZ_OPT XZ_DEFAULTS
+"""
 _LOCAL_PROXY: Final = re.compile(r"(?i)\w+_proxy=(\w+://)?([^/]*@)?(localhost|127\.[0-9.]+|\[::1\])(:[0-9]+)?/?")
 _CREDENTIAL_NAME: Final = re.compile(r"(?i)(KEY|TOKEN|SECRET|PASS(WORD|WD|PHRASE)?|CREDENTIALS?|AUTH|DSN)(_|$)")
 _CREDENTIAL_PART: Final = re.compile(r"://[^/:@\s]*:([^/@\s]{4,})@|(?<![^\W_])((?=[a-zA-Z]*[0-9])[a-zA-Z0-9]{20,})")
@@ -41,10 +49,23 @@ _CREDENTIAL_CHARS_MIN: Final = 8
 
 
 def settings(options: MapOptions) -> dict[str, str]:
-    """Returns the variables of the time zone and the locale. They can change an item's result."""
+    """Returns the variables of the time zone, the locale and the usual tools. They can change an item's result."""
     environment = {**os.environ, **options.env}
-    found = {name: value for name, value in environment.items() if batch_variables.is_of_locale(name) and value}
+    found = {name: value for name, value in environment.items() if _is_setting(name) and value}
     return found | _time_zone(environment.get("TZ"))
+
+
+def locale_files(options: MapOptions) -> Iterator[tuple[str, str]]:
+    """Yields the paths, in a view and in this machine's cache, of the packed locales that not every node has."""
+    for name in sorted(locales.named_in(settings(options))):
+        path = caches.cache_directory("locales") / locales.key_of(name)
+        with contextlib.suppress(OSError):
+            is_new = not (name.startswith("C.") or path.exists())
+            if is_new and (files := locales.installed(name) or locales.compiled(name)):
+                path.parent.mkdir(parents=True, exist_ok=True)
+                write_atomic(path, locales.packed(files), durable=True)
+        if os.path.isfile(path):
+            yield f"{facts.LOCALES}/{name}", str(path)
 
 
 def variables(options: MapOptions) -> dict[str, str]:
@@ -53,7 +74,7 @@ def variables(options: MapOptions) -> dict[str, str]:
         name: value
         for name, value in os.environ.items()
         if _NAME.fullmatch(name)
-        and not (name in options.env or name == "TZ" or batch_variables.is_of_locale(name))
+        and not (name in options.env or name == "TZ" or _is_setting(name))
         and not (_OF_THIS_MACHINE.fullmatch(name) or _LOCAL_PROXY.fullmatch(f"{name}={value}"))
     }
 
@@ -75,6 +96,10 @@ def secret_data(exported: Mapping[str, str]) -> dict[str, bytes]:
         raise InvalidArgument(what, reason="BadInput", remedy=f"run the command with `env -u {largest}`") from None
     masked = sorted({text for name, value in exported.items() for text in _credentials(name, value)})
     return data | {f"{batch_variables.MASKED}{index}": text.encode() for index, text in enumerate(masked)}
+
+
+def _is_setting(name: str) -> bool:
+    return batch_variables.is_of_locale(name) or name in _OF_TOOLS.split()
 
 
 def _credentials(name: str, value: str) -> Iterator[str]:

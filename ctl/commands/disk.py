@@ -33,6 +33,7 @@ _CACHES: Final = {
     "release": "packages and tools for releases",
     "environments": "packages of batches",
     "programs": "programs of batches",
+    "locales": "locales of batches",
     "repodata": "index of conda-forge",
     "uv": "downloaded Python packages",
     "tools": "package tools",

@@ -68,20 +68,20 @@ def test_map_leaves_what_gnu_parallel_leaves_or_fails_without_harm(pool, runtime
 
 @pytest.mark.parametrize("interrupt", [signal.SIGKILL, signal.SIGINT], ids=["kill", "ctrl-c"])
 def test_an_interrupted_merge_ends_as_the_loop_does_and_can_be_undone(pool, tmp_path, interrupt):
-    script, trees = "for f in {}/*; do echo more >>$f; done; mv {}/0 {}.first", []
+    script, trees = "for f in {}/*; do echo more >>$f; done; mv {}/0 {}.first; echo {}", []
     for top in ("loop", "pool"):
         for path in (tmp_path / top / directory / str(name) for directory in "abc" for name in range(300)):
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text("line\n")
         trees.append(tree_of(tmp_path / top))
     assert parallel(script, ":::", *"abc", cwd=tmp_path / "loop").returncode == 0
-    arguments, project = (*"abc", "--merge", *RUNTIMES["containerd"], "--", script), tmp_path / "pool"
+    arguments, project = (*"abc", "-k", "--merge", *RUNTIMES["containerd"], "--", script), tmp_path / "pool"
     with pool.start(*arguments, cwd=project) as process:
         while process.poll() is None and all((project / each / "1").read_text() == "line\n" for each in "abc"):
             pass
         process.send_signal(interrupt)
     assert process.returncode
-    pool.map(*arguments, cwd=project)
+    assert pool.map(*arguments, cwd=project)[0] == "a\nb\nc\n"
     assert tree_of(project) == tree_of(tmp_path / "loop")
     pool.map("--undo", cwd=project)
     assert tree_of(project) == trees[1]

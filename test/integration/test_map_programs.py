@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+import subprocess
+import sys
 import wave
 from pathlib import Path
 
@@ -39,3 +42,23 @@ def test_a_program_comes_unasked_and_an_unknown_one_leaves_no_batch(pool):
     _, said = pool.map("a.wav", "--with", "sox=0.0.1", "--", "soxi", status=FailedPrecondition.exit_code)
     assert "conda-forge has no package sox" in said
     assert pool.fabric.get("workflows") == []
+
+
+@pytest.mark.parametrize("node", ["server", "laptop"])
+def test_items_run_the_users_own_programs_with_their_libraries_and_settings(pool, node):
+    """conda-forge's copy here has no Perl, which loads modules and shared objects from /usr and reads /etc."""
+    Path("job.py").write_text(
+        "import socket, sqlite3, subprocess, sys\n"
+        "socket.gethostbyname('localhost')\n"
+        "subprocess.run(['perl', '-MPOSIX', '-e', 'print $^V, floor(2.5), -s \"/etc/passwd\"'], check=True)\n"
+        "open(sys.argv[1] + '.done', 'w').close()\n"
+    )
+    local = subprocess.run([sys.executable, "job.py", "local"], capture_output=True, text=True, check=True).stdout
+    arguments = ("--merge", "-l", f"node={node}", "--", "python", "job.py", "{}")
+    assert pool.map(*arguments, stdin="a\nb\nc\n")[0] == 3 * local
+    assert sorted(os.listdir()) == ["a.done", "a.wav", "b.done", "c.done", "job.py", "local.done"]
+
+
+def test_a_node_without_the_users_version_of_a_program_gets_no_items(pool):
+    _, said = pool.map("a.wav", "-l", "node=phone", "--", "perl", "-v", status=FailedPrecondition.exit_code)
+    assert "--with perl takes conda-forge's version" in said

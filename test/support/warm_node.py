@@ -69,7 +69,9 @@ class Node:
 
     def start_shell(self) -> None:
         batch_shell.make_pipes(self.path)
-        words = batch_shell.with_loop(Container("main", process=("sh",))).process
+        shell, flag, loop, name = batch_shell.with_loop(Container("main", process=("sh",))).process
+        # As in a sandbox, the loop finds /tmp closed. It would take the files of other tests there for an item's.
+        words: Sequence[str] = (shell, flag, "mkdir() { false; }" + loop, name)
         if self._hidden is not None:
             words = ("unshare", "-m", "sh", "-ec", 'mount -t tmpfs none "$0"; exec "$@"', str(self._hidden), *words)
         self.shell = subprocess.Popen(words, env=self._environment, cwd="/", process_group=0)
@@ -141,7 +143,7 @@ class Node:
     @contextlib.asynccontextmanager
     async def agent(self, script: str, *, slots: int = 1, **fields: Any) -> AsyncIterator[Feeder]:
         files = fields.pop("files", None) or self.start_client()
-        each = BatchCommand((script,), files=files, directory=os.getcwd(), home=str(Path.home()), **fields)
+        each = BatchCommand((script,), files=files, **{"directory": os.getcwd(), "home": str(Path.home()), **fields})
         store = _Store(self)
         runner = ShellRunner(
             Directory(self.path),

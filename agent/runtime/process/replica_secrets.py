@@ -17,6 +17,7 @@ from cloudless.agent.runtime.process import memory, records
 from cloudless.agent.runtime.process.state import ReplicaDirectory
 from cloudless.agent.runtime.secret_source import ReadSecret, read_all
 from cloudless.agent.runtime_api import Sandbox
+from cloudless.core import batch_variables
 from cloudless.core.containers.references import environment_secrets
 from cloudless.core.rules.file import relative_path_problem
 from cloudless.core.rules.volume import mount_target
@@ -66,9 +67,13 @@ class ReplicaSecrets:
         if not references or _values_file(folder, container.name) is not None:
             return None
         data = await read_all(self._read_secret, sandbox, references)
-        # A replica's bucket key may be on the disk: the node's key, which is there anyway, can fetch it. A lent node
-        # gets a batch's variables empty.
-        has_secrets = any(data[name] for name, _ in references if name != bucket_variables.SOURCE)
+        # A replica's bucket key may be on the disk: the node's key, which is there anyway, can fetch it. So may a
+        # batch's variables, which only a machine gets that may also keep any of the user's files.
+        on_disk = (
+            bucket_variables.SOURCE,
+            batch_variables.secret_of(sandbox.spec.batch.workflow if sandbox.spec.batch else ""),
+        )
+        has_secrets = any(data[name] for name, _ in references if name not in on_disk)
         if has_secrets and (problem := memory.problem()):
             raise FailedPrecondition(f"cannot keep secrets off the disk: {problem}", reason="FeatureMissing")
         files: dict[str, bytes] = {}

@@ -7,7 +7,7 @@ import os
 import shlex
 import stat
 import zlib
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Final
 
 import msgspec
@@ -15,14 +15,15 @@ import msgspec
 from cloudless.agent.cache.contents import ContentCache
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.artifacts import Artifacts, blocking
-from cloudless.agent.steps.batches import locales
 from cloudless.agent.steps.shared_files import entered, filling, regular, remove
 from cloudless.archive import tarstream
 from cloudless.batch.core import relocation
 from cloudless.batch.core.artifacts import Span
+from cloudless.batch.core.facts import System
 from cloudless.core import batch_variables
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import InvalidArgument
+from cloudless.host import locales
 from cloudless.machine import machine_id
 
 PACKAGES: Final = "packages"
@@ -36,6 +37,8 @@ _FONT_CACHE: Final = "./var/cache/fontconfig"
 
 # The loader of the built-in image finds its libraries without this variable, which would override those of programs.
 _LEAVE_IMAGE: Final = 'if [ "$LD_LIBRARY_PATH" = /python/shared ]; then unset LD_LIBRARY_PATH; fi'
+# Only Python stays the image's, because the packages are built for it.
+_ENTER_SYSTEM: Final = 'export PATH=/python/bin:"$PATH"; unset LD_LIBRARY_PATH SSL_CERT_FILE'
 # The name of the zone stays in TZ for programs with their own rules, such as Node.js. musl ignores TZDIR.
 _USE_ZONE: Final = """\
 unset %(rules)s
@@ -106,8 +109,11 @@ class Environment:
         self._kept = kept
         self._sealed: dict[str, tuple[str, int]] = {}  # by directory: its key, and the time of its last change
 
-    async def install(self, root: int, store: Artifacts) -> None:
-        """Fills the batch's directory, unless that was done. Raises OSError, ValueError and CloudlessError."""
+    async def install(
+        self, root: int, store: Artifacts, users_locale: Callable[[str], Awaitable[bytes]] | None = None
+    ) -> None:
+        """Fills the batch's directory, unless that was done. `users_locale` returns a packed locale by its name. Raises
+        OSError, ValueError and CloudlessError."""
         wanted = {
             name: spans for name, spans in ((PROGRAMS, self._each.programs), (PACKAGES, self._each.packages)) if spans
         }
@@ -131,13 +137,31 @@ class Environment:
         if self._own_python:
             await blocking(_link_python, root)
         if not os.access(_WORLD, os.F_OK, dir_fd=root, follow_symlinks=False):
-            await blocking(self._write_world, root)
+            found = {name: await blocking(self._own_locale, name) for name in locales.named_in(self._each.env)}
+            for name in [name for name, files in found.items() if not files]:
+                # Without any files, programs would treat text as ASCII.
+                found[name] = locales.unpacked(await users_locale(name) if users_locale else b"")
+                found[name] = found[name] or await blocking(locales.installed, "C.UTF-8")
+            await blocking(self._write_world, root, found)
 
-    def _write_world(self, root: int) -> None:
+    def _own_locale(self, name: str) -> dict[str, bytes]:
+        """Returns the node's files of a locale, which are sure to fit its C library, or none."""
+        kept, key = self._kept, locales.key_of(name)
+        if files := locales.installed(name):
+            return files
+        if kept and (file := kept[0].open(kept[1], key)):
+            with file:
+                if files := locales.unpacked(file.read()):
+                    return files
+        data = locales.packed(files := locales.compiled(name))
+        if files and kept and (download := kept[0].begin(kept[1], key, len(data), is_shared=True)):
+            download.write(data)
+            download.end(is_whole=True)
+        return files
+
+    def _write_world(self, root: int, by_locale: Mapping[str, Mapping[str, bytes]]) -> None:
         """Writes the files of the user's time zone and locales."""
-        files: dict[str, bytes] = {}
-        for name in self._locale_names():
-            files |= {f"locales/{name}/{path}": data for path, data in locales.files_of(name, self._kept).items()}
+        files = {f"locales/{name}/{path}": data for name, own in by_locale.items() for path, data in own.items()}
         if zone := self._each.env.get(batch_variables.ZONE):
             try:
                 rules = zlib.decompressobj().decompress(base64.b64decode(zone), _ZONE_BYTES_MAX)
@@ -149,10 +173,6 @@ class Environment:
                 *parents, name = tarstream.parts(path)
                 with entered(top, *parents, make=True) as directory:
                     _write(directory, name, data, mode=0o444)
-
-    def _locale_names(self) -> set[str]:
-        stated = {value for name, value in self._each.env.items() if batch_variables.is_of_locale(name)}
-        return set(filter(locales.NAME.fullmatch, stated - {"C", "POSIX"}))
 
     def _take_kept(self, key: str, root: int, name: str) -> bool:
         """Moves an unpacked environment out of the cache, and returns whether the cache had it intact."""
@@ -185,13 +205,17 @@ class Environment:
                     _write(top, _LISTING, _listing(top), mode=0o444)
                     self._kept[0].keep_tree(self._kept[1], key, root, name, size_bytes=size_bytes)
 
-    def shell_lines(self) -> list[str]:
+    def shell_lines(self, system: System | None = None) -> list[str]:
         """Returns the lines with which an item's script enters the environment, after the user's variables are set."""
         root = f'"${batch_shell.DIRECTORY_VARIABLE}"'
-        lines = [f'export PATH={root}/bin:"$PATH"'] if self._own_python else []
+        lines = []
+        if self._own_python:
+            lines.append(f'export PATH={root}/bin:"$PATH"')
+        elif system is not None:
+            lines.append(_ENTER_SYSTEM)
         if batch_variables.ZONE in self._each.env:
             lines.append(_USE_ZONE % {"zones": f"{root}/{_WORLD}/zoneinfo", "rules": batch_variables.ZONE})
-        if self._locale_names():
+        if locales.named_in(self._each.env) and system is None:
             lines.append(f"export LOCPATH={root}/{_WORLD}/locales")
         if self._each.programs:
             lines += [f'export CONDA_PREFIX={root}/{PROGRAMS} PATH={root}/{PROGRAMS}/bin:"$PATH"', _LEAVE_IMAGE]

@@ -95,8 +95,10 @@ class Packing:
         return batch_files.entry_name(path.lstrip("/"), self.each.directory.lstrip("/"))
 
     def _is_returned(self, path: str) -> bool:
-        """Returns False for Python's caches, those of models, and hidden files in the home directory."""
+        """Returns False for Python's caches, those of models, the system, and hidden files in the home directory."""
         home, directory = self.layout.home, self.each.directory
+        if self._is_of_system(path):
+            return False
         if "/__pycache__" in path or any(
             is_below(path, cache) for cache in (facts.ADDED, *self.layout.models.values())
         ):
@@ -105,7 +107,14 @@ class Packing:
 
     def _is_noted(self, path: str, state: str) -> bool:
         """Returns False for what programs merely probe for, outside the user's work."""
-        return self._is_returned(path) or (state != facts.ABSENT and ":" not in state)
+        is_read = state != facts.ABSENT and ":" not in state
+        return self._is_returned(path) or (is_read and not self._is_of_system(path))
+
+    def _is_of_system(self, path: str) -> bool:
+        layout = self.layout
+        return any(is_below(path, top) for top in layout.system_directories) and not any(
+            is_below(path, place) or is_below(place, path) for place in (*layout.required, *layout.places)
+        )
 
     def _problem(self, written: dict[str, os.stat_result]) -> InvalidArgument | None:
         if special := [path for path, status in written.items() if stat.S_IFMT(status.st_mode) not in _KINDS]:

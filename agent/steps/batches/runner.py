@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import os
+import platform
 import posixpath
 import re
 import secrets
@@ -31,16 +32,18 @@ from cloudless.agent.steps.shared_files import entered, remove
 from cloudless.archive import tarstream
 from cloudless.batch.core import artifacts, batch_files, batches
 from cloudless.batch.core.artifacts import Span
-from cloudless.batch.core.facts import Layout
+from cloudless.batch.core.facts import LOCALES, Layout, Refusal, is_below
 from cloudless.core.replacing import replace
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound
 from cloudless.host.files import opened
+from cloudless.machine import system_identity
 
 log = structlog.get_logger(__name__)
 
 _RETRY_S: Final = 5.0
 _POLL_S: Final = 0.01
+_NO_SYSTEM: Final = "your programs need containers and your kind of processor; --with takes them from conda-forge"
 _EXPLAINING: Final = (
     batch_files.FILE_NOT_SENT,
     batch_files.NO_TRUE_VIEW,
@@ -125,18 +128,25 @@ class ShellRunner:
         told, shared, _ = await source.take(each.files, fetches=False)
         layout, self._for_all = told.layout or Layout(), list(told.entries)
         each = self.each = replace(each, directory=layout.directory)  # whose name need not be Unicode
-        await self.environment.install(self.directory.root, self.store)
+        await self.environment.install(self.directory.root, self.store, self._users_locale)
         while not self.directory.has_loop():  # noqa: ASYNC110 - the loop makes a file, in another process
             await asyncio.sleep(_POLL_S)
+        shared = {path for path in shared if not is_below(path, LOCALES)}
         views = self._views = await self._open_views(layout, shared)
         self._works = self._resources.enter_context(opened(views.directory, os.O_RDONLY | os.O_DIRECTORY))
-        lines = self.environment.shell_lines()
+        lines = self.environment.shell_lines(layout.system)
         self._scripts = Scripts(each, layout, lines, views=views, shared=shared)
         root = re.compile(re.escape(f"{self.environment.seen_at}/{batch_shell.VIEW}".encode()) + rb"[0-9]+")
         self._packing = Packing(each, layout, self.mask, source.known_entry, None if views.is_mounted else root)
 
+    async def _users_locale(self, name: str) -> bytes:
+        if not self.source.has_content(path := f"{LOCALES}/{name}"):
+            return b""
+        return await blocking((self.source.directory / await self.source.content(path)).read_bytes)
+
     async def _open_views(self, layout: Layout, shared: Collection[str]) -> Views:
-        if self.container is not None and not self.source.is_archived:
+        is_alike = layout.system is None or layout.system.machine == platform.machine()
+        if self.container is not None and is_alike and not self.source.is_archived:
             mounted = MountedViews(self.source.directory.parent, self.source, layout, self.container)
             self._resources.push_async_callback(mounted.close)
             try:
@@ -146,6 +156,8 @@ class ShellRunner:
                 await self._resources.aclose()
             else:
                 return mounted
+        if layout.system is not None and (self.container or layout.system.identity != system_identity()):
+            raise Refused(Refusal(batch_files.NO_TRUE_VIEW, _NO_SYSTEM))
         stand_ins = StandInViews(
             self.directory.path,
             self.source,

@@ -44,6 +44,8 @@ class Scripts:
         self._layout, self._entering, self._is_mounted = layout, entering, views.is_mounted
         self._models = layout.models if views.has_models and each.home else {}
         self._root = "" if views.is_mounted else f'{_BATCH}/{batch_shell.VIEW}"$CLOUDLESS_SLOT"'
+        if layout.system is not None:
+            self._entering = [self._search_line(layout.system.path), *entering]
         self._each = replace(each, command=tuple(self._moved(word, shared) for word in each.command))
         self._invoker = Invoker(self._each)
         # An image may have directories of the same names as the user's.
@@ -59,6 +61,14 @@ class Scripts:
         """Quotes a word for the shell, with the slot and the view's root left to be expanded."""
         text = text.replace("'", "'\\''").replace(SLOT, "'\"$CLOUDLESS_SLOT\"'")
         return "'" + text.replace(VIEW_ROOT, f"'{self._root}'/") + "'"
+
+    def _search_line(self, search_path: str) -> str:
+        """Returns the line that sets the user's PATH, whose directories with their own files are in the view."""
+        words = []
+        for path in search_path.split(":"):
+            is_in_view = any(facts.is_below(path, place) for place in self._layout.places)
+            words.append((self._root if is_in_view else "") + self._quoted(path))
+        return f"export PATH={':'.join(words)}"
 
     def of(self, task: Task, given: Collection[str]) -> str:
         """Raises InvalidArgument, also for an absolute path that the view lacks."""

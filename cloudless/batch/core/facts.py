@@ -22,6 +22,8 @@ LEFT_BEHIND: Final = ("shared/told", f"{OWN_GROUP}/told")
 FOR_ALL: Final = "shared/facts-"  # begins the name of the facts for all items; earlier releases stored an archive
 ADDED: Final = "/.cloudless"  # the directory of a view that is not the user's
 PROGRAMS: Final = f"{ADDED}/programs"  # last on an item's PATH, with a name for each program that the user has
+LOCALES: Final = f"{ADDED}/locales"  # packed, for a node that lacks them
+NODE_ETC: Final = "/.node-etc"  # has the node's /etc in a view with the user's system
 # The state of a path is one of these, the digest of a file that was read, or the stamp of an entry that was not.
 ABSENT, DIRECTORY = "", "directory"
 QUESTION_CHARS_MAX: Final = 8192
@@ -72,6 +74,17 @@ class Refusal(NamedTuple):
     message: str = ""
 
 
+class System(msgspec.Struct):
+    """Describes the directories with the user's programs, and the links in the root that lead there. `path` is their
+    PATH. A node whose `system_identity` is `identity` has those directories itself."""
+
+    directories: list[str]
+    links: dict[str, str]
+    machine: str
+    identity: str
+    path: str
+
+
 class Layout(msgspec.Struct):
     """Says where a view has the user's files instead of the node's.
 
@@ -87,6 +100,11 @@ class Layout(msgspec.Struct):
     required: list[str] = []
     links: dict[str, str] = {}
     models: dict[str, str] = {}
+    system: System | None = None
+
+    @property
+    def system_directories(self) -> list[str]:
+        return self.system.directories if self.system else []
 
 
 class Facts(msgspec.Struct, omit_defaults=True):

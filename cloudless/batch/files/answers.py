@@ -48,8 +48,9 @@ class Answers:
     def for_all(self, named: Named) -> Facts:
         """Returns the facts with which each node begins."""
         project, layout = self.project, self.project.layout
-        told = self._places([*layout.places, *layout.required, facts.PROGRAMS, *map(paths.in_view, named.places)])
-        told.layout, size_bytes, self.has_shared = layout, 0, bool(named.files)
+        tops = (*layout.places, *layout.required, *layout.system_directories)
+        told = self._places([*tops, facts.PROGRAMS, *map(paths.in_view, named.places)])
+        told.layout, size_bytes, self.has_shared = layout, 0, bool(named.files or layout.system)
         added = (path for path in project.added if is_below(path, facts.ADDED))
         entries = ((project.entry(path), path) for path in (*map(paths.in_view, named.files), *added))
         for size, path in sorted((entry.size, path) for entry, path in entries if entry is not None):

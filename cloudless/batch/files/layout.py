@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 import os
+import platform
 import re
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
 from cloudless.batch.core import facts
-from cloudless.batch.core.facts import Layout, is_below
+from cloudless.batch.core.facts import Layout, System, is_below
 from cloudless.batch.files.paths import in_view
+from cloudless.machine import system_identity
 
 _SYSTEM: Final = re.compile(
     r"bin|boot|dev|etc|lib(32|64|x32|exec)?|lost\+found|nix|proc|run|sbin|snap|sys|usr|var|apex|system\w*|vendor"
     r"|Applications|Library|System"
 )
 _USERS_IN_SYSTEM: Final = ("/var/tmp", "/var/home", "/var/mnt", "/run/media")  # noqa: S108
+_WITH_PROGRAMS: Final = "/bin /etc /lib /lib32 /lib64 /nix /sbin /snap /usr /var/cache /var/lib"
 _DATA_IN_SYSTEM: Final = re.compile(r"/(var|Library|run/user|usr/(local/)?(share|src))/.+")
 
 
@@ -64,6 +67,17 @@ def layout_of(input_directories: Iterable[str], *, has_image: bool) -> Layout:
         ):
             found.required.append(path)
     return found
+
+
+def own_system() -> System:
+    found = list(filter(os.path.isdir, _WITH_PROGRAMS.split()))
+    return System(
+        directories=[path for path in found if not os.path.islink(path)],
+        links={path[1:]: os.readlink(path) for path in found if os.path.islink(path) and "/" not in path[1:]},
+        machine=platform.machine(),
+        identity=system_identity(),
+        path=os.pathsep.join(os.get_exec_path()),
+    )
 
 
 def _root_names() -> list[str]:

@@ -21,12 +21,14 @@ from cloudless.batch.core import facts
 from cloudless.batch.core.facts import Entry, Layout, Way, is_below
 from cloudless.batch.files import paths
 from cloudless.batch.files.contents import Catalogue, Content, Extent
+from cloudless.batch.files.layout import own_system
 from cloudless.host import portable
 
 _LINKS_MAX: Final = 40
 _KINDS: Final = (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK)
 _DIRECTORY: Final = Entry(stat.S_IFDIR | 0o755)
 _PROGRAM: Final = Entry(stat.S_IFREG | 0o755, size=1)
+_OF_NETWORK: Final = ("hostname", "hosts", "nsswitch.conf", "resolv.conf")  # in /etc, where they stay the node's
 # Libraries run these to learn about the machine, and do without them.
 _DESCRIBING: Final = frozenset(
     {"ldconfig", "lscpu", "nvidia-smi", "fc-list", "lsb_release", "sysctl", "getconf", "dpkg"}
@@ -46,12 +48,21 @@ class Project:
         self, layout: Layout, catalogue: Catalogue, is_visible: Callable[[str], bool], digest_of: Callable[[str], str]
     ) -> None:
         self.layout, self._catalogue, self.is_visible, self._digest_of = layout, catalogue, is_visible, digest_of
-        self._places = tuple(f"{place.rstrip('/')}/" for place in (*layout.places, *layout.required))
         self.added: dict[str, str] = {}
         self._made_up: dict[str, dict[str, Entry]] = {facts.ADDED: {"programs": _DIRECTORY}}  # directories' entries
         self._preserved: dict[str, dict[str, _Preserved]] = defaultdict(dict)  # by directory and name
         self._contents: dict[str, tuple[Entry, Content]] = {}
         self._hashing: dict[str, threading.Lock] = {}
+        self.show_system(False)
+
+    def show_system(self, is_shown: bool) -> None:
+        """Decides whether views have this machine's programs, with their libraries and settings."""
+        layout = self.layout
+        layout.system = own_system() if is_shown else None
+        places = (*layout.places, *layout.required, *layout.system_directories)
+        self._places = tuple(f"{place.rstrip('/')}/" for place in places)
+        links = {name: Entry(stat.S_IFLNK | 0o777, target=f"{facts.NODE_ETC}/{name}") for name in _OF_NETWORK}
+        self._made_up["/etc"] = links if is_shown else {}
 
     def add(self, path: str, local: str) -> None:
         """Shows a file at another path, whose directories need not exist."""

@@ -211,8 +211,8 @@ class Collector:
                 received.read[paths.local(path)] = seen
 
     def _check_notes(self, planned: Planned, received: Received) -> None:
-        """Warns about what the node noted of an item's files. Raises FailedPrecondition if the item seems to have left
-        its only result on its node."""
+        """Warns about what the node noted of an item's files. Raises FailedPrecondition if the item has left a
+        result on its node."""
         notes, text = received.notes, planned.shown
         if notes.strays:
             what = f"{listed(notes.strays)} changed on its node, where nothing collects files"
@@ -221,7 +221,10 @@ class Collector:
             self._warn(planned, [what])
         if notes.incomplete:
             name = "/".join(parts_of(notes.incomplete[0]))
-            self._warn(planned, [f"the extended attributes and hard links of {name} do not come back"])
+            what = f"the extended attributes and hard links of {name} cannot come back"
+            if self._merger is not None:
+                raise FailedPrecondition(what, reason=NOT_COLLECTED)
+            self._warn(planned, [what])
         if self._merger is not None:
             return
         if above := next((file.parts for file in received.written if file.parts[0] == ".."), None):

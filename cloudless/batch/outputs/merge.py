@@ -116,6 +116,7 @@ class Merger:
         if not self.ignores_listings and (both := listed & self._with_new_entries | with_new_entries & self._listed):
             raise _refusal(LISTED, f"items list {paths.shown(min(both))}/, in which others add or delete files")
         printed, saw = prints and batches.STDOUT in received.streams, self._journal.journal.note_seen(received.read)
+        self._journal.keep_output(planned.item.name, received.streams[batches.STDOUT] if printed else None)
         plan.warnings += self._journal.apply(planned, plan, printed=printed, saw=saw, preserving=self._project.preserve)
         self._listed |= listed
         self._with_new_entries |= with_new_entries
@@ -238,6 +239,8 @@ class Merger:
             if self._existing == "refuse":
                 raise _refusal(EXISTS, f"it {'deleted' if after == ABSENT else 'changed'} {shown}, which you have")
         if now not in (ABSENT, DIRECTORY, after) and after != ABSENT and os.lstat(path).st_nlink > 1:
+            if self._existing != "overwrite":
+                raise _refusal(EXISTS, f"it changed {shown}, whose other hard links would keep the old content")
             plan.warnings.append(f"{shown} is replaced, and its other hard links are unchanged")
         plan.states[path] = plan.states.get(path, (now,))[0], after
         return True

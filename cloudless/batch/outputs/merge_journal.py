@@ -14,13 +14,17 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
+from cloudless.batch.core import batches
 from cloudless.batch.files.paths import resolved
 from cloudless.batch.outputs import merge_log, path_states
 from cloudless.batch.outputs.journal import Journal, Line
 from cloudless.batch.outputs.path_states import ABSENT as ABSENT
 from cloudless.batch.outputs.path_states import DIRECTORY, LINK, decoded, encoded
-from cloudless.batch.outputs.transaction import Changes
+from cloudless.batch.outputs.transaction import Changes, link_or_copy
 from cloudless.batch.pages import Planned
+from cloudless.batch.state import OUTPUTS
+from cloudless.host import files
+from cloudless.host.file_errors import writing
 
 
 class _Line(Line, omit_defaults=True):
@@ -54,6 +58,7 @@ class MergeJournal:
         merge_log.recover()
         self._log = merge_log.MergeLog(directory)
         self.journal = Journal(directory, _Line, about=Path.cwd())
+        self.outputs = directory / OUTPUTS
         self.writes: dict[str, Write] = {}
         self.shared: Mapping[str, str] = {}
         self.conflicted: set[str] = set()
@@ -77,8 +82,18 @@ class MergeJournal:
     def has(self, item: str) -> bool:
         return item in self._items
 
-    def has_printed(self, item: str) -> bool:
-        return item in self._items and self._items[item].printed
+    def has_lost_output(self, item: str) -> bool:
+        is_printed = item in self._items and self._items[item].printed
+        return is_printed and not (self.outputs / item / batches.STDOUT).exists()
+
+    def keep_output(self, item: str, stdout: Path | None) -> None:
+        """Keeps what an item prints, so that a repeat gives the whole output."""
+        (kept := self.outputs / item / batches.STDOUT).unlink(missing_ok=True)
+        if stdout is not None:
+            with writing(self.outputs):
+                kept.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+                link_or_copy(str(stdout), str(kept))
+                files.sync_all([kept])
 
     def _learn(self, line: _Line) -> None:
         """Updates the in-memory view of items and written paths from a journal line."""

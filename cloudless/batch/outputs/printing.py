@@ -33,7 +33,8 @@ class Printer(Observer):
         keeps_order: bool,
         tags: bool,
     ) -> None:
-        self._inner, self._show, self._results = inner, show, results
+        self._inner, self._show = inner, show
+        self.results = results  # where the outputs of earlier calls are
         self._items: dict[int, Input] = {}
         self._keeps_order, self._tags = keeps_order, tags
         self._due: deque[int] = deque()
@@ -51,10 +52,10 @@ class Printer(Observer):
         """Records the items to print, including those with earlier results, so that a repeat gives the whole output."""
         self._inner.planned(items, numbers)
         self._items = {item.number: item for item in items}
-        if self._results is not None:
+        if self.results is not None:
             missing = set(numbers)
             earlier = (item for item in items if item.number not in missing)
-            self._ended = {item.number: self._results / item.name / batches.STDOUT for item in earlier}
+            self._ended = {item.number: self.results / item.name / batches.STDOUT for item in earlier}
         self._due = deque(sorted({*numbers, *self._ended}) if self._keeps_order else self._ended)
         self._print_due()
 

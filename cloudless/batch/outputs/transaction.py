@@ -105,11 +105,11 @@ def _keeping(step: Step) -> Step:
     """Keeps the content of the regular file that the step changes, and returns the step."""
     if os.path.isfile(step.path) and not os.path.islink(step.path):
         with writing(step.path):
-            _link_or_copy(step.path, step.kept)
+            link_or_copy(step.path, step.kept)
     return step
 
 
-def _link_or_copy(source: str, target: str) -> None:
+def link_or_copy(source: str, target: str) -> None:
     try:
         os.link(source, target)
     except OSError:  # as on exFAT and Android, across file systems, or for another user's file
@@ -215,7 +215,7 @@ def _source(step: Step, made: Mapping[str, str]) -> str:
         return step.kept
     if step.before not in made or state_of(made[step.before]) != step.before:
         return ""
-    _link_or_copy(made[step.before], step.kept)
+    link_or_copy(made[step.before], step.kept)
     return step.kept
 
 
@@ -250,7 +250,7 @@ def _restore(step: Step, source: str) -> None:
     beside.unlink(missing_ok=True)
     try:
         if source:
-            _link_or_copy(source, str(beside))
+            link_or_copy(source, str(beside))
             files.sync_all([beside] if beside.stat().st_nlink == 1 else [])
         else:
             os.symlink(decoded(step.before.removeprefix(LINK)), beside)

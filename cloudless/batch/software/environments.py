@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 import shutil
@@ -17,9 +18,11 @@ from cloudless.archive import tarstream
 from cloudless.batch.core import artifacts
 from cloudless.batch.files.contents import Content
 from cloudless.batch.model import MapOptions
-from cloudless.batch.software import conda_archive, environment_cache, programs, targets
+from cloudless.batch.software import conda_archive, environment_cache, programs, targets, versions
 from cloudless.batch.software.environment_cache import Entry
-from cloudless.batch.software.packages import Requirements
+from cloudless.batch.software.hosts import Hosts
+from cloudless.batch.software.packages import NODES_OWN, Requirements
+from cloudless.batch.software.wishes import Wish
 from cloudless.core.syntax import saved_text
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.host.python_packages import installation
@@ -32,21 +35,30 @@ _MTIME_S: Final = 946_684_800  # of every file, so that equal packages have one 
 
 class Environments:
     """Builds a batch's environments. `store` takes an archive, and returns its span. `packages` and `programs` have the
-    spans by platform; a platform without an entry gets no items, unless none has one."""
+    spans by platform; a platform without an entry gets no items, unless none has one. `uses_system`: items run the
+    user's own programs."""
 
     def __init__(self, options: MapOptions, *, store: Callable[[Content], str], note: Callable[[str], None]) -> None:
         self._options, self._store, self._note = options, store, note
         self.packages: dict[str, str] = {}
         self.programs: dict[str, str] = {}
-        self.granted: set[str] = set()  # the wishes that some platform has got
+        self.granted: set[str] = set()  # the wished packages that some platform has got
+        self.uses_system = False
         self._without_programs: set[str] = set()
         self._announced: set[tuple[str, Interpreter]] = set()
 
-    def build(self, wanted: Requirements, platforms: Sequence[targets.Target]) -> None:
+    def build(self, wanted: Requirements, platforms: Sequence[targets.Target], hosts: Hosts) -> None:
         """Builds and stores the packages and programs for each platform. Raises InvalidArgument, and FailedPrecondition
-        (BuildFailed, NoNodes, ToolMissing) if no node is served."""
+        (BuildFailed, NoNodes, ProgramDiffers, ToolMissing) if no node is served."""
         for note in wanted.notes:
             self._note(note)
+        stated = set(map(_package, wanted.programs))
+        wishes = [wish for wish in wanted.wishes if _package(wish.package) not in stated]
+        if "r-base" in stated:  # the user's libraries are for another R
+            wishes = [Wish(wish.package) if wish.package.startswith("r-") else wish for wish in wishes]
+        wanted = wanted._replace(wishes=tuple(wishes))
+        if any(wish.version for wish in wanted.wishes) and platforms:
+            wanted, platforms = self._with_users_versions(wanted, platforms, hosts)
         for fallback in wanted.fallbacks:
             try:
                 self._build(wanted, platforms)
@@ -57,13 +69,49 @@ class Environments:
                 instead = "your installed versions" if wanted.is_optional else "the usual builds of your versions"
                 self._note(f"note: items get {instead}: {error.message}")
             if wanted.is_optional:
-                asked = tuple(self._options.programs)
+                asked = tuple(spec for spec in self._options.programs if spec != NODES_OWN)
                 wanted = Requirements(wanted.origin, None, programs=asked, wishes=wanted.wishes)
             wanted = wanted._replace(listed=fallback)
         else:
             self._build(wanted, platforms)
         for key in self._without_programs - self.programs.keys() if self.programs else ():  # they use their own
             self.programs[key] = self._store(Content.of(conda_archive.joined(())[1]))
+
+    def _with_users_versions(
+        self, wanted: Requirements, platforms: Sequence[targets.Target], hosts: Hosts
+    ) -> tuple[Requirements, Sequence[targets.Target]]:
+        """Returns what is left to build, and for the platforms on which items can have the user's versions of their
+        programs: from conda-forge if that serves more nodes, or else the user's own."""
+        needed = [wish for wish in wanted.wishes if wish.version and wish.is_certain]
+        causes = {target: self._why_lacking(wanted, needed, target.python) for target in platforms if not hosts.are_all}
+        if served := [target for target, cause in causes.items() if not cause]:
+            for cause in sorted(set(filter(None, causes.values()))):
+                self._note(f"warning: some nodes get no items: {cause}")
+            return wanted, served
+        if not hosts.platforms:
+            flags = " ".join(f"--with {wish.package}" for wish in needed)
+            remedy = f"{flags} takes conda-forge's version, and --with {NODES_OWN} what the nodes have"
+            what = f"no node can run your own programs, and {min(causes.values())}"
+            raise FailedPrecondition(what, reason="ProgramDiffers", remedy=remedy)
+        if causes:
+            self._note(
+                f"note: only your own machines of this kind get items, and run your programs: {min(causes.values())}"
+            )
+        self.uses_system = True
+        self.granted.update(wish.package for wish in wanted.wishes if wish.version)
+        lacking = (wish for wish in wanted.wishes if not wish.version and wish.package != "coreutils")
+        return wanted._replace(wishes=tuple(lacking)), hosts.platforms
+
+    def _why_lacking(self, wanted: Requirements, needed: Sequence[Wish], python: Interpreter) -> str:
+        """Returns why conda-forge cannot give a platform the series of these programs, or "" if it can."""
+        if unknown := [wish.package for wish in needed if wish.version == versions.UNKNOWN]:
+            return f"your {unknown[0]} has no known version"
+        try:
+            if needed:
+                self._with_wishes(wanted, needed, python)
+        except FailedPrecondition as error:
+            return error.message.splitlines()[0]
+        return ""
 
     def _build(self, wanted: Requirements, platforms: Sequence[targets.Target]) -> None:
         """Builds for each platform, and adds a Python from conda-forge if no node's own one will do."""
@@ -118,34 +166,34 @@ class Environments:
             self._without_programs.add(target.key)
 
     def _wished(self, wanted: Requirements, python: Interpreter) -> Entry | None:
-        """Returns the wanted programs with as many wishes as can be had, at the user's versions if those fit together.
-        Returns None if no wish can be had."""
-        stated = set(map(_package, wanted.programs))
-        wishes = {wish: wish.partition("=")[0] for wish in wanted.wishes if _package(wish) not in stated}
-        if not programs.supports(python):
+        """Returns the wanted programs with as many wishes as can be had, or None if none can."""
+        known = [wish for wish in wanted.wishes if wish.version != versions.UNKNOWN]
+        if not (known and programs.supports(python)):
             return None
-
-        def fetched(specs: Iterable[str]) -> Entry:
-            return self._programs(wanted._replace(programs=(*wanted.programs, *specs)), python)
-
-        for specs in dict.fromkeys((tuple(wishes), tuple(wishes.values()))) if wishes else ():
+        with contextlib.suppress(FailedPrecondition):
+            return self._with_wishes(wanted, known, python)
+        kept = [wish for wish in known if wish.version and wish.is_certain]
+        for wish in [wish for wish in known if wish not in kept]:
             try:
-                found = fetched(specs)
+                self._with_wishes(wanted, [*kept, wish], python)
+                kept.append(wish)
             except FailedPrecondition as error:
+                self._note(f"note: {wish.package} does not go along: {error.message.splitlines()[0]}")
                 if error.reason == "ToolMissing" or error.remedy == programs.NOT_REACHED:
-                    self._note(f"note: nodes need their own programs: {error.message.splitlines()[0]}")
-                    return None
-            else:
-                self.granted.update(wishes)
-                return found
-        kept: dict[str, str] = {}
-        for wish, spec in wishes.items():
-            try:
-                fetched((*kept.values(), spec))
-                kept[wish] = spec
-            except FailedPrecondition as error:
-                self._note(f"note: {spec} does not go along: {error.message.splitlines()[0]}")
-        return self._wished(wanted._replace(wishes=tuple(kept)), python) if kept else None
+                    break
+        return self._with_wishes(wanted, kept, python) if kept else None
+
+    def _with_wishes(self, wanted: Requirements, wishes: Sequence[Wish], python: Interpreter) -> Entry:
+        """Returns the programs with these, at the user's versions or in their series. Raises FailedPrecondition."""
+        exact, series = (tuple(wish.spec(is_exact=is_exact) for wish in wishes) for is_exact in (True, False))
+        try:
+            found = self._programs(wanted._replace(programs=(*wanted.programs, *exact)), python)
+        except FailedPrecondition as error:
+            if exact == series or error.remedy == programs.NOT_REACHED:
+                raise
+            found = self._programs(wanted._replace(programs=(*wanted.programs, *series)), python)
+        self.granted.update(wish.package for wish in wishes)
+        return found
 
     def _programs(self, wanted: Requirements, python: Interpreter) -> Entry:
         """Returns the archive of the wanted conda programs, from the cache or else from their channels."""

@@ -14,6 +14,7 @@ import msgspec
 from cloudless.batch.model import MapOptions
 from cloudless.batch.software import calls, imported, wishes
 from cloudless.batch.software.missing import hint
+from cloudless.batch.software.wishes import Wish
 from cloudless.core.syntax import saved_text
 from cloudless.errors import InvalidArgument
 from cloudless.wording import listed
@@ -21,6 +22,7 @@ from cloudless.wording import listed
 __all__ = ["OFFICIAL_IMAGE", "Requirements", "hint", "requirements_of", "stated_requirements"]
 
 OFFICIAL_IMAGE: Final = re.compile(r"(?:.*/)?python:(3\.[0-9]+(?:\.[0-9]+)?)\b.*")
+NODES_OWN: Final = "none"  # among the programs: none goes along unasked
 _BLOCK: Final = re.compile(r"^# /// script[ \t]*\n((?:#(?: .*)?\n)+?)# ///[ \t]*$", re.MULTILINE)  # PEP 723
 _PATH: Final = re.compile(r"""\bpath\s*=\s*(["'])(.*?)\1""")
 _PROJECT_FILES: Final = ("pyproject.toml", "pylock.toml", "environment.yml", "environment.yaml")
@@ -44,7 +46,7 @@ class Requirements(NamedTuple):
     refusal: InvalidArgument | None = None  # why such a file cannot be used
     fallbacks: tuple[tuple[str, ...], ...] = ()  # other lines to try in turn, if the packages cannot be installed
     series: str = ""  # of the user's Python, which goes along if that of the nodes will not do
-    wishes: tuple[str, ...] = ()  # match specs that decide no result, and are left out if they cannot be had
+    wishes: tuple[Wish, ...] = ()  # for the programs that the command runs
     notes: tuple[str, ...] = ()
 
 
@@ -73,7 +75,7 @@ def requirements_of(script: Path | None, options: MapOptions, command: Sequence[
     if options.requirements is None and _takes_packages(options) and (found is None or found.is_optional):
         found = _with_imported(found, pythons)
     found = _with_programs(found, options)
-    wished = () if options.image else wishes.of_calls(made, only_known=bool(has_list))
+    wished = () if options.image or NODES_OWN in options.programs else wishes.of_calls(made, only_known=bool(has_list))
     return (found or Requirements(None, None))._replace(wishes=wished) if wished else found
 
 
@@ -94,12 +96,12 @@ def _takes_packages(options: MapOptions) -> bool:
 
 
 def _with_programs(found: Requirements | None, options: MapOptions) -> Requirements | None:
-    if not options.programs:
+    if not (named := tuple(spec for spec in options.programs if spec != NODES_OWN)):
         return found
     found = found or Requirements(None, None)
     return found._replace(
-        text=(found.text or b"") + b"\0" + json.dumps(sorted(set(options.programs))).encode(),
-        programs=(*found.programs, *options.programs),
+        text=(found.text or b"") + b"\0" + json.dumps(sorted(set(named))).encode(),
+        programs=(*found.programs, *named),
         channels=(*found.channels, "conda-forge"),
     )
 

@@ -1,20 +1,14 @@
-"""Chooses the packages of conda-forge for the programs that a command runs, and for the libraries of its R scripts.
-
-These are wishes: a batch runs without one that conda-forge lacks, because a node may have the program.
-"""
+"""Chooses the packages of conda-forge for the programs that a command runs, and for the libraries of its R scripts."""
 
 from __future__ import annotations
 
-import contextlib
-import os
 import re
 import shutil
-import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
-from cloudless.batch.software import calls
+from cloudless.batch.software import calls, versions
 from cloudless.core.batch_tools import TOOLS
 
 _NAME: Final = re.compile(r"[A-Za-z0-9][\w.-]{0,60}")
@@ -31,6 +25,7 @@ _PROGRAMS: Final = {
     "ghostscript": "gs ps2pdf",
     "graphviz": "dot neato",
     "imagemagick": "convert magick mogrify identify montage composite",
+    "jq": "jq",
     "libflac": "flac metaflac",
     "libjpeg-turbo": "cjpeg djpeg jpegtran",
     "libwebp": "cwebp dwebp",
@@ -38,64 +33,68 @@ _PROGRAMS: Final = {
     "libxslt": "xsltproc",
     "nodejs": "node npm npx",
     "openjdk": "java",
+    "pandoc": "pandoc",
+    "perl": "perl",
     "poppler": "pdftotext pdftoppm pdfinfo pdfimages pdftocairo pdftohtml pdfunite pdfseparate",
-    "r-base": "R Rscript",
+    "r-base": "Rscript R",
     "ripgrep": "rg",
     "ruby": "ruby",
     "sox": "sox soxi",
     "sqlite": "sqlite3",
+    "tesseract": "tesseract",
 }
 PACKAGES: Final = {program: package for package, programs in _PROGRAMS.items() for program in programs.split()}
-# The command that prints the user's version of a package, and the part of that version which is asked for.
-_VERSIONS: Final = {
-    "ffmpeg": ("ffmpeg -version", r"([0-9]+)\.[0-9]"),
-    "nodejs": ("node --version", r"([0-9]+)\.[0-9]"),
-    "r-base": ("Rscript --version", r"([0-9]+\.[0-9]+)"),
-    "ruby": ("ruby --version", r"([0-9]+\.[0-9]+)"),
-}
+_SERIES_BY_MAJOR: Final = ("nodejs", "openjdk")
 _R_LIBRARY: Final = re.compile(r"""\b(?:library|require(?:Namespace)?)\(\s*["']?([\w.]+)["']?\s*[,)]|\b([\w.]+)::""")
 _OF_R: Final = "base compiler datasets graphics grdevices grid methods parallel splines stats stats4 tcltk tools utils"
 
 
-def of_calls(found: Sequence[calls.Call], *, only_known: bool) -> tuple[str, ...]:
-    """Returns the match specs for these calls. With `only_known`, a program may come from another list, so no package
-    is taken only because it has the program's name."""
-    wished = [f"r-{name}" for call in found if call.name in ("R", "Rscript") for name in _r_libraries(call)]
-    for name, is_typed in {(call.name, call.is_typed) for call in found}:
-        if name in PACKAGES or not only_known:
-            wished.append(spec_for(name, may_lack=is_typed))
-    return tuple(sorted(set(filter(None, wished))))
+class Wish(NamedTuple):
+    """Names a package, and the user's version of it, if they have one. An item that lacks a program which is not
+    `is_certain` to run reports that."""
+
+    package: str
+    version: str = ""
+    is_certain: bool = False
+
+    def spec(self, *, is_exact: bool) -> str:
+        """Returns the match spec for the user's version, or for its series, whose releases differ only by fixes."""
+        series = ".".join(self.version.split(".")[: 1 if self.package in _SERIES_BY_MAJOR else 2])
+        return f"{self.package}={self.version if is_exact else series}" if self.version else self.package
 
 
-def spec_for(program: str, *, may_lack: bool = False) -> str:
-    """Returns the match spec that brings a program, or "". A package of the same name counts only if the user has
-    installed such a program or, with `may_lack`, has none. A user's own program must not be replaced by a namesake."""
+def of_calls(found: Sequence[calls.Call], *, only_known: bool) -> tuple[Wish, ...]:
+    """With `only_known`, a program may come from another list, so no package is taken only because it has the program's
+    name."""
+    libraries = {name for call in found if call.name in ("R", "Rscript") for name in _r_libraries(call)}
+    wished = {Wish(f"r-{name.lower()}", versions.of_r_library(name), is_certain=True) for name in libraries}
+    typed = {call.name for call in found if call.is_typed}
+    for name in {call.name for call in found if call.name in PACKAGES or not only_known}:
+        wished.update(filter(None, [wish_for(name, is_typed=name in typed)]))
+    return tuple(sorted(wished))
+
+
+def wish_for(program: str, *, is_typed: bool = False) -> Wish | None:
+    """A package of the program's name counts only if the user has such a program, or has typed its name. A program in
+    the user's own directories has no version, so that no namesake replaces it."""
     if program in _ON_NODES or not _NAME.fullmatch(program):
-        return ""
+        return None
     if series := re.fullmatch(r"python(3\.[0-9]+)", program):
-        return f"python {series[1]}.*"
-    if package := PACKAGES.get(program):
-        return package + _version_of(package)
-    if (path := shutil.which(program)) is None:
-        return program.lower() if may_lack else ""
+        return Wish(f"python {series[1]}.*")
+    package, path = PACKAGES.get(program, ""), shutil.which(program)
+    if path is None or package == "coreutils":  # like the other tools of the shell, those are the node's
+        return Wish(package or program.lower()) if package or is_typed else None
+    if package:
+        return Wish(package, versions.printed_by(next(filter(shutil.which, _PROGRAMS[package].split()))), True)
     place = Path(path).absolute().parent
     is_own = any(map(place.is_relative_to, (Path.home(), Path.cwd()))) and not (place / "../conda-meta").is_dir()
-    return "" if is_own and place != Path("/usr/bin") else program.lower()
-
-
-def _version_of(package: str) -> str:
-    """Returns the user's version as the end of a match spec, such as `=22`, or "" if it is unknown."""
-    if package in _VERSIONS:
-        command, pattern = _VERSIONS[package]
-        with contextlib.suppress(OSError, subprocess.SubprocessError):
-            done = subprocess.run(command.split(), input=b"", capture_output=True, timeout=10)
-            if found := re.search(pattern, os.fsdecode(done.stdout + done.stderr).partition("\n")[0]):
-                return f"={found[1]}"
-    return ""
+    if is_own and place != Path("/usr/bin"):
+        return Wish(program.lower(), versions.UNKNOWN, is_typed)
+    return Wish(program.lower(), (versions.printed_by if is_typed else versions.recorded_for)(program), is_typed)
 
 
 def _r_libraries(call: calls.Call) -> Iterator[str]:
-    """Yields the names, in lower case, of the libraries that an R script loads and R itself lacks."""
+    """Yields the names of the libraries that an R script loads and R itself lacks."""
     code = "\n".join([*call.words, calls.text_of(call.script) if call.script else ""])
-    names = {(loaded or named).lower() for loaded, named in _R_LIBRARY.findall(re.sub(r"(?m)^\s*#.*", "", code))}
-    yield from names.difference(_OF_R.split())
+    names = (loaded or named for loaded, named in _R_LIBRARY.findall(re.sub(r"(?m)^\s*#.*", "", code)))
+    yield from (name for name in names if name.lower() not in _OF_R.split())

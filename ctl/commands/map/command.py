@@ -44,7 +44,8 @@ def map_(
         bool, _flag("--merge", help="Put the files that items write where the command wrote them.")
     ] = False,
     programs: Annotated[
-        tuple[str, ...], _flag("--with", metavar="PACKAGE", help="A program from conda-forge, such as ffmpeg.")
+        tuple[str, ...],
+        _flag("--with", metavar="PACKAGE", help="A program from conda-forge, such as ffmpeg=7, or `none`."),
     ] = (),
     image: Annotated[
         str, _flag("--image", metavar="IMAGE", help="Image with the program and sh.  [default: Python and shell tools]")

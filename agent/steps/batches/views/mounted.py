@@ -165,6 +165,7 @@ class MountedViews:
             await self._container.run(batch_shell.slot_command(slot), offline.GROUP if slot > COPIES else None)
         finally:
             await self._in_thread(mounted.move_root, slot, f"{self._container.seen_at}/roots/{slot}")
+        await self._in_thread(mounted.link_system, slot)
         self._note_root(slot, device)
 
     async def _for_copies(self, function: Callable[[int], None]) -> None:

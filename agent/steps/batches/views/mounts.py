@@ -13,14 +13,14 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from cloudless.batch.core.facts import Layout, is_below
+from cloudless.batch.core.facts import NODE_ETC, Layout, is_below
 from cloudless.host import linux
 
 _OPEN_TREE, _MOVE_MOUNT, _FSOPEN, _FSCONFIG, _FSMOUNT = 428, 429, 430, 431, 432  # on every architecture
 _AT_FDCWD, _AT_RECURSIVE, _NO_FOLLOW = -100, 0x8000, 0x100
 _CLONE, _FROM_DESCRIPTOR, _CREATE = 1 | os.O_CLOEXEC, 4, 6
 _NO_SUID_NO_DEVICES: Final = 6
-_REMOUNT_READ_ONLY, _UNBINDABLE = 0x1021, 1 << 17
+_REMOUNT, _READ_ONLY, _UNBINDABLE = 0x1020, 1, 1 << 17
 # Without `volatile`, each unmount would sync the whole disk.
 _OVERLAY: Final = "lowerdir=lower,upperdir={0}/upper,workdir={0}/work,userxattr,volatile,index=off,xino=off"
 _DIRECTORY: Final = os.O_PATH | os.O_DIRECTORY
@@ -90,8 +90,13 @@ class Mounts:
         """Makes a root for the slot, in which the next `exec` starts. Returns the root's device."""
         with self._inside(self._container), contextlib.ExitStack() as stack:
             links = {name: os.readlink(name) for name in os.listdir() if os.path.islink(name)}
-            names = [name for name in os.listdir() if name not in links and f"/{name}" not in self.places]
+            replaced = set(self.places).difference(
+                self._layout.system_directories
+            )  # the slot's shell needs those first
+            names = [name for name in os.listdir() if name not in links and f"/{name}" not in replaced]
             trees = {name: _clone(name, _AT_RECURSIVE) for name in names}
+            if self._layout.system is not None:
+                trees[NODE_ETC[1:]] = _clone("etc", _AT_RECURSIVE)
             for tree in trees.values():
                 stack.callback(os.close, tree)
             self._files.callback(os.close, root := _new_tmpfs())
@@ -107,7 +112,7 @@ class Mounts:
                     os.symlink(target, name)
             for place in self.places:
                 os.makedirs(place, 0o755, exist_ok=True)
-            linux.mount("", Path("/"), flags=_REMOUNT_READ_ONLY | _NO_SUID_NO_DEVICES)
+            linux.mount("", Path("/"), flags=_REMOUNT | _READ_ONLY | _NO_SUID_NO_DEVICES)
             linux.mount("", Path("/"), flags=_UNBINDABLE)  # so that later slots get no copy of it
         return os.fstat(root).st_dev
 
@@ -118,6 +123,19 @@ class Mounts:
             if slot in self._roots:
                 os.makedirs(directory, exist_ok=True)
                 _attach(self._roots[slot], directory)
+
+    def link_system(self, slot: int) -> None:
+        """Replaces the container's directories, such as /bin, where the user's system has links."""
+        if self._layout.system is None:
+            return
+        with self._inside((self._container[0], self._roots[slot])):
+            linux.mount("", Path("/"), flags=_REMOUNT | _NO_SUID_NO_DEVICES)
+            for name, target in self._layout.system.links.items():
+                if os.path.isdir(path := Path("/", name)):
+                    linux.detach_mounts(path)
+                    path.rmdir()
+                path.symlink_to(target)
+            linux.mount("", Path("/"), flags=_REMOUNT | _READ_ONLY | _NO_SUID_NO_DEVICES)
 
     def adopt_root(self, slot: int, directory: str) -> int:
         """Takes over the root that an earlier agent has moved to the directory. Returns its device."""
@@ -158,10 +176,11 @@ def _enter(namespace: int, root: int) -> None:
 def _places_of(layout: Layout) -> Sequence[str]:
     """Returns the user's directories that are mounted in the container whose root this is."""
     found: list[str] = []
-    for place in sorted({*layout.places, *layout.required}):
+    required = {*layout.required, *layout.system_directories}
+    for place in sorted({*layout.places, *required}):
         if place == "/" or place != os.path.abspath(place):
             continue
         is_taken = os.path.islink(place) or (os.path.isdir(place) and bool(os.listdir(place)))
-        if (place in layout.required or not is_taken) and not any(is_below(place, above) for above in found):
+        if (place in required or not is_taken) and not any(is_below(place, above) for above in found):
             found.append(place)
     return found

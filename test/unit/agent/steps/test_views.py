@@ -1,5 +1,6 @@
 """Both kinds of view, from the client's answers to an item's result, with the real shell loop."""
 
+import gzip
 import json
 import os
 from pathlib import Path
@@ -8,6 +9,7 @@ import pytest
 
 from cloudless.agent.steps.batches.views import watch
 from cloudless.api.v1 import batch_pb2 as pb
+from cloudless.archive.tarstream import END, Entry, Kind, header, padding
 from cloudless.batch.files import access
 from cloudless.testing.missing import missing
 from cloudless.testing.waiting import eventually
@@ -241,3 +243,30 @@ async def test_an_attribute_or_a_hard_link_that_does_not_come_back_is_named(node
         node.offer_file("input")
         notes = json.loads((await node.result())[1]["notes"])
     assert {"files/input", "files/twin"} <= set(notes["incomplete"])
+
+
+def archive_of(node, *entries):
+    """A span as releases up to 0.4 stored it. An entry has a path, a content, and perhaps an attribute."""
+    pieces = []
+    for path, data, *attribute in entries:
+        entry = Entry(path, Kind.FILE, 0o640, len(data), DATE_S, xattrs=(tuple(attribute),) if attribute else ())
+        pieces += [header(entry), data, padding(len(data))]
+    return node.store(map(gzip.compress, [*pieces, END]))
+
+
+async def test_a_stored_batch_of_release_0_4_runs_from_its_archives(node):
+    here, node.is_client_away = os.getcwd()[1:], True
+    files = archive_of(node, (f"{here}/all", b"all"), (f"{here}/unsent", b"", b"user.cloudless.stand-in", b"7"))
+    large = (f"{here}/in/large", b"", b"user.cloudless.content", node.store([b"large"]).encode())
+    async with node.agent("stat -c '%a %s %Y' unsent; cat all {} >out && rm {}", files=files):
+        node.offer("in/large", t=archive_of(node, large))
+        expected = {"stdout": f"640 7 {DATE_S}\n", "files/out": "alllarge", "deleted": ["files/in/large"]}
+        assert (await outcome(node))[1] == expected
+        node.offer("unsent")
+        assert (await outcome(node))[0].code == "FileNotSent"
+
+
+async def test_a_stored_batch_of_release_0_3_has_no_directory(node):
+    async with node.agent("./job {}", files=archive_of(node, ("job", b"cp $1 out")), directory="", home=""):
+        node.offer("in/a", f=node.store([b"content"]))
+        assert (await outcome(node))[1] == {"files/out": "content"}

@@ -1,6 +1,5 @@
 """The shell loop of a warm replica, with a feeder."""
 
-import gzip
 from pathlib import Path
 
 import psutil
@@ -8,6 +7,7 @@ import pytest
 
 from cloudless.agent.steps import shared_files
 from cloudless.api.v1 import batch_pb2 as pb
+from cloudless.core.replacing import replace
 from cloudless.testing.waiting import eventually
 from cloudless.testing.warm_node import Node
 
@@ -32,12 +32,6 @@ async def test_a_link_in_place_of_the_output_is_not_followed(node):
     assert (result.outcome, files) == (pb.ITEM_OUTCOME_SUCCEEDED, {})
 
 
-async def test_an_item_that_release_0_4_has_sent_is_left_to_its_next_client(node):
-    node.offer("a")
-    async with node.agent("true", files=node.store([gzip.compress(bytes(1024))])):
-        assert (await node.result())[0].code == "InputMissing"
-
-
 async def test_a_failed_item_says_that_its_checkpoint_was_not_stored(node, monkeypatch):
     monkeypatch.setattr(shared_files, "RESULT_FILES_MAX", 0)
     node.offer("a")
@@ -57,8 +51,9 @@ async def until_ended(processes):
 
 async def test_a_timeout_ends_all_processes_of_an_item(node):
     node.offer("a")
-    async with node.agent(TWO_SLEEPERS, timeout_ms=1000):
+    async with node.agent(TWO_SLEEPERS, timeout_ms=10**6) as feeder:
         started = await eventually(node.sleepers, lambda found: len(found) == 2)
+        feeder.each = replace(feeder.each, timeout_ms=1)
         assert (await node.result())[0].code == "Timeout"
         await until_ended(started)
 

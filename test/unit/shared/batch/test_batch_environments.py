@@ -31,6 +31,7 @@ from cloudless.batch.core.facts import Facts
 from cloudless.batch.model import MapOptions, MapResult
 from cloudless.batch.software import packages, targets
 from cloudless.batch.software.environments import Environments
+from cloudless.batch.software.hosts import Hosts
 from cloudless.batch.submission import Submitter
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import FailedPrecondition, InvalidArgument
@@ -74,12 +75,13 @@ def _project(tmp_path, tmp_path_factory, monkeypatch):
 class Batch:
     """Builds the environment as the client does, and installs it as a node does."""
 
-    def __init__(self, *platforms, versions="", command=(), **options):
+    def __init__(self, *platforms, versions="", command=(), hosts=None, **options):
         self.notes, self._parts, options = [], {}, MapOptions(**options)
         wanted = packages.requirements_of(None if command else Path("work.py"), options, command)
         built = Environments(options, store=self._store, note=self.notes.append)
         nodes = [{"batch.python": each, "batch.versions": versions} for each in platforms]
-        built.build(wanted, targets.targets_of(nodes, options))
+        built.build(wanted, targets.targets_of(nodes, options), hosts or Hosts())
+        self.uses_system = built.uses_system
         env = {**wanted.variables, **options.env}
         self.each = BatchCommand(packages=built.packages, programs=built.programs, env=env)
 
@@ -313,7 +315,7 @@ def test_the_variables_of_a_conda_file_stay_as_they_are_written():
 @pytest.fixture
 def programs_of_user(monkeypatch):
     """The user has node 20, `installed`, and in the home directory `mine`. conda-forge is a local directory."""
-    for path, line in (("system/node", "v20.1.0"), ("system/installed", ""), ("home/mine", "")):
+    for path, line in (("system/node", "v20.1.0"), ("system/installed", "1.0"), ("home/mine", "")):
         Path(path).parent.mkdir(exist_ok=True)
         Path(path).write_text(f"#!/bin/sh\necho {line}\n")
         Path(path).chmod(0o755)
@@ -329,10 +331,10 @@ def programs_of_user(monkeypatch):
     ("command", "expected"),
     [
         (["sort", "{}"], ""),
-        (["A=1 timeout 5s ffprobe {} 2>&1 | jq . >out; cd x && mine"], "ffmpeg jq"),
+        (["A=1 timeout 5s ffprobe {} 2>&1 | jq . >out; cd x && mine"], "ffmpeg jq mine=?"),
         (["f() { echo a; }; f; for x in a b; do pandoc $x; done"], "pandoc"),
-        (["./job.js", "{}"], "nodejs=20"),
-        (["bash", "job.sh"], "imagemagick installed"),
+        (["./job.js", "{}"], "nodejs=20.1.0"),
+        (["bash", "job.sh"], "imagemagick installed=? mine=?"),
         (["env", "Rscript", "--vanilla", "job.R"], "r-base r-data.table r-jsonlite"),
         (["python3.12", "-c", "1"], "python 3.12.*"),
     ],
@@ -342,35 +344,51 @@ def test_the_programs_of_a_command_are_found(command, expected):
     Path("job.sh").write_text("# it's sox\nif true; then\n  x=$(convert a \\\n b)\nfi\ninstalled; unknown; mine\n")
     Path("job.R").write_text("library(data.table)\n# library(old)\njsonlite::toJSON(tools::md5sum(x))")
     wanted = packages.requirements_of(None, MapOptions(), command)
-    assert (" ".join(wanted.wishes) if wanted else "") == expected
+    assert (" ".join(wish.spec(is_exact=True) for wish in wanted.wishes) if wanted else "") == expected
     assert not (wanted and wanted.text)
     assert packages.requirements_of(None, MapOptions(image="mine:1"), command) is None
 
 
 @pytest.mark.usefixtures("programs_of_user")
-def test_a_program_goes_along_unasked_and_no_node_loses_its_items_for_one_that_cannot():
-    for version in ("20.5", "22.1"):
+@pytest.mark.parametrize(("offered", "chosen"), [(("20.1.0", "20.5"), "20.1.0"), (("20.5", "22.1"), "20.5")])
+def test_a_program_goes_along_at_the_users_version_or_in_its_series(offered, chosen):
+    for version in offered:
         conda_package(Path("conda-forge"), "nodejs", {"bin/node": f"#!/bin/sh\necho {version}"}, version=version)
-    batch = Batch(OLD, TERMUX, command=["node", "a.js"])
-    assert (batch.run(OLD, "node"), batch.run(TERMUX, "echo runs")) == ("20.5", "runs")
-    batch = Batch(OLD, command=["node a.js | installed"])
-    Path("nodes").rename("earlier")
-    assert batch.run(OLD, "node") == "20.5"
-    assert "note: installed does not go along: conda-forge has no package installed" in batch.notes[-1]
+    batch = Batch(OLD, TERMUX, command=["node a.js | absent"], hosts=some_hosts())
+    assert (batch.run(OLD, "node"), list(batch.each.programs), batch.uses_system) == (chosen, [OLD], False)
+    assert "note: absent does not go along: conda-forge has no package absent" in batch.notes[-1]
+    assert Batch(OLD, command=["node"], hosts=some_hosts()._replace(are_all=True)).uses_system
+
+
+def some_hosts():
+    return Hosts(targets.targets_of([{"batch.python": OLD}], MapOptions()))
+
+
+@pytest.mark.usefixtures("programs_of_user")
+@pytest.mark.parametrize(("program", "package"), [("node", "nodejs"), ("installed", "installed"), ("mine", "mine")])
+def test_another_series_or_a_namesake_never_replaces_a_program_unasked(program, package):
+    conda_package(Path("conda-forge"), package, {f"bin/{program}": "#!/bin/sh\necho other"}, version="22.1")
+    batch = Batch(OLD, NEW, command=[program, "{}"], hosts=some_hosts())
+    assert (batch.uses_system, batch.each.programs) == (True, {})
+    with pytest.raises(FailedPrecondition, match="no node can run your own programs") as refused:
+        Batch(OLD, command=[program, "{}"])
+    assert f"--with {package} " in refused.value.remedy
+    assert Batch(OLD, command=[program, "{}"], programs=[package]).run(OLD, program) == "other"
+    assert packages.requirements_of(None, MapOptions(programs=["none"]), [program]) is None
 
 
 @pytest.mark.usefixtures("programs_of_user")
 def test_a_program_that_an_item_lacked_is_added_once_and_only_if_the_user_has_it():
-    for name in ("installed", "mine", "strange"):
-        conda_package(Path("conda-forge"), name, {f"bin/{name}": ""})
+    for name in ("nodejs", "mine", "strange"):
+        conda_package(Path("conda-forge"), name, {f"bin/{name}": ""}, version="20.1")
     nodes = control_pb2.ListNodesResponse()
-    nodes.nodes.add().node.device.features.add(name="batch.python", detail=OLD)
+    nodes.nodes.add().node.device.features.add(name="batch.python", detail=OLD, available=True)
     remote, supply = Mock(call=Mock(return_value=nodes)), Mock()
     submitter = Submitter(
         remote, BatchCommand(), Facts, None, MapOptions(), bucket="", activity=print, note=print, supply=supply
     )
     assert not submitter.prepare()[0].programs
-    answers = [submitter.add_programs([name]) for name in ("mine", "strange", "installed", "installed", "node")]
+    answers = [submitter.add_programs([name]) for name in ("mine", "strange", "node", "node", "installed")]
     assert answers == [False, False, True, False, False]
     assert list(submitter.prepare()[0].programs) == [OLD]
 

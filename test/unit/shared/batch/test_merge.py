@@ -100,6 +100,14 @@ def test_another_file_of_the_user_changes_only_with_overwrite(change):
     assert tree().get("mine") != "mine"
 
 
+def test_a_file_with_other_hard_links_changes_only_with_overwrite():
+    os.link("a", "twin")
+    with closing(Call()) as call:
+        assert refusal(call, "a", {"files/a": "edited"}) == "FileExists"
+    with closing(Call(existing="overwrite")) as call:
+        assert call.merge("a", {"files/a": "edited"}) == ["a is replaced, and its other hard links are unchanged"]
+
+
 def test_two_items_that_write_to_one_path_conflict_until_the_later_one_has_seen_the_file():
     with closing(Call(existing="overwrite")) as call:
         call.merge("a", {"files/log": "a"})

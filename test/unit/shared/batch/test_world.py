@@ -5,18 +5,19 @@ import os
 import subprocess
 import time
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from cloudless.agent.cache.contents import Allowance, ContentCache
 from cloudless.agent.runtime import batch_shell
-from cloudless.agent.steps.batches import environment, locales
+from cloudless.agent.steps.batches import environment
 from cloudless.batch import world
 from cloudless.batch.model import MapOptions
 from cloudless.core.batch_variables import SHELL_LINE
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import InvalidArgument
+from cloudless.host import locales
 from cloudless.host.files import opened
 from cloudless.observe import redaction
 from cloudless.testing.missing import missing
@@ -31,7 +32,7 @@ def item(tmp_path, monkeypatch):
         tmp_path / "kept", fabric="", allowance=lambda: Allowance(2**30), spare_bytes=lambda: 2**30, now_s=time.time
     )
 
-    def run(script, exported, has={}):  # noqa: B006
+    def run(script, exported, has={}, users_locale=None):  # noqa: B006
         with monkeypatch.context() as patch:
             patch.setattr(os, "environ", exported)
             each = BatchCommand(env=world.settings(MapOptions()))
@@ -39,7 +40,7 @@ def item(tmp_path, monkeypatch):
         (root := tmp_path / f"replica-{len(os.listdir(tmp_path))}").mkdir()
         made = environment.Environment(each, platform="", own_python=True, seen_at=str(root), kept=(cache, "a"))
         with opened(root, os.O_RDONLY) as descriptor:
-            asyncio.run(made.install(descriptor, Mock()))
+            asyncio.run(made.install(descriptor, Mock(), users_locale))
         variables = {"PATH": "/usr/bin:/bin", batch_shell.DIRECTORY_VARIABLE: root, **sealed, **has, **each.env}
         command = ["sh", "-c", "\n".join([SHELL_LINE, *made.shell_lines(), script])]
         return subprocess.run(command, env=variables, check=True, stdout=subprocess.PIPE).stdout
@@ -62,8 +63,17 @@ def test_an_item_sorts_and_formats_in_the_locale_which_its_node_compiles_once(it
         missing("the package locales is not installed")
     script = "printf 'b\\nä\\nC\\n' | sort | xargs; env printf %.1f 1"
     assert item(script, {"LANG": "de_DE.UTF-8"}).decode() == "ä b C\n1,0"
-    monkeypatch.setattr(locales, "_compiled", lambda *_: {})
+    monkeypatch.setattr(locales, "compiled", lambda *_: {})
     assert item(script, {"LANG": "de_DE.UTF-8", "LC_NUMERIC": "C"}).decode() == "ä b C\n1.0"
+
+
+def test_a_node_without_the_locale_takes_the_users(item, monkeypatch, tmp_path):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    sent = dict(world.locale_files(MapOptions(env={"LANG": "de_DE.UTF-8"})))["/.cloudless/locales/de_DE.UTF-8"]
+    monkeypatch.setattr(locales, "compiled", lambda _: {})
+    monkeypatch.setattr(locales, "installed", lambda _: {})
+    users_locale = AsyncMock(return_value=Path(sent).read_bytes())
+    assert item("printf 'b\\nC\\n' | sort | xargs", {"LANG": "de_DE.UTF-8"}, users_locale=users_locale) == b"b C\n"
 
 
 def test_a_locale_that_the_node_cannot_make_is_still_unicode(item):
