@@ -14,6 +14,7 @@ from cloudless.agent.steps import shared_files
 from cloudless.agent.steps.batches.views.base import WORK, Trace
 from cloudless.agent.steps.batches.views.source import digest_of
 from cloudless.agent.steps.batches.views.tree import is_same_time
+from cloudless.agent.steps.batches.views.watch import was_listed
 from cloudless.agent.steps.shared_files import entered, opened_file, regular, walk
 from cloudless.archive import tarstream
 from cloudless.batch.core import artifacts, batch_files, batches, facts
@@ -78,6 +79,7 @@ class Packing:
         name, before = posixpath.basename(path), self.entry_of(path)
         changes.written[path] = status
         if stat.S_ISDIR(status.st_mode):
+            changes.notes.listed += [path] if self.view is None and was_listed(directory, name) else []
             with entered(directory, name) as inner:
                 return "user.overlay.opaque" in _attributes(inner)
         if stat.S_ISREG(status.st_mode):

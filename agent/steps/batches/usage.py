@@ -5,6 +5,7 @@ directories are opened, and no link is followed.
 """
 
 import contextlib
+import fcntl
 import os
 import re
 import stat
@@ -136,6 +137,8 @@ def _changed(
     directory: int, since_ns: int, *, depth: int = 0, skips_items: bool = False
 ) -> Iterator[tuple[int, str, os.stat_result]]:
     """Yields the directory, name and status of each entry changed since `since_ns`."""
+    with contextlib.suppress(PermissionError):  # its time of access tells whether the item has listed it
+        fcntl.fcntl(directory, fcntl.F_SETFL, os.O_NOATIME)
     for name in os.listdir(directory):
         if skips_items and is_agents(name):
             continue

@@ -267,7 +267,9 @@ class StandInViews:
         def is_directory(path: str) -> bool:
             return path in tree.entries and stat.S_ISDIR(tree.entries[path].mode)
 
-        tested = (path for path in looked.in_view if is_directory(posixpath.dirname(path)) and not is_directory(path))
+        made = set(use.written)
+        inside = (path for path in looked.in_view if is_directory(above := posixpath.dirname(path)) or above in made)
+        tested = (path for path in inside if not is_directory(path))
         paths = (*use.written, *use.deleted, *(tested if self._lookups else ()))
         states = [(path, tree.entries[path].stamp if path in tree.entries else facts.ABSENT) for path in paths]
         states += ((path, tree.filled[path]) for path in use.opened & tree.filled.keys())

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from cloudless.agent.steps.batches.views.watch import UNREAD_NS, Watch
+from cloudless.agent.steps.batches.views.watch import UNREAD_NS, Watch, was_listed
 from cloudless.agent.steps.shared_files import entered, opened_file, remove, walk
 from cloudless.batch.core.facts import Entry
 
@@ -116,6 +116,10 @@ class Tree:
         is_same_file = status.st_size == entry.size and is_same_time(status.st_mtime_ns, entry.mtime_ns)
         return stat.S_IMODE(status.st_mode) == mode_in_view(entry) and (stat.S_ISDIR(entry.mode) or is_same_file)
 
+    def _is_new_and_listed(self, path: str) -> bool:
+        with self._beside(path) as (directory, name):
+            return bool(path) and path not in self.entries and was_listed(directory, name)
+
     def use(self) -> Use:
         """Returns what the item has done. Raises InvalidArgument for too many files."""
         watch = self.watch
@@ -124,8 +128,11 @@ class Tree:
         found = {path: status for path in changed if (status := self._status(path)) is not None}
         tops = [path for path, status in found.items() if stat.S_ISDIR(status.st_mode)] if watch.is_complete else [""]
         for top in tops:
+            listed.update([top] if self._is_new_and_listed(top) else [])
             with entered(self._parent, *f"{self._name}{top}".split("/")) as directory:
-                found |= {top + path: status for path, status in walk(directory, beyond=len(self.entries))}
+                for path, status in walk(directory, beyond=len(self.entries)):
+                    found[path := top + path] = status
+                    listed.update([path] if stat.S_ISDIR(status.st_mode) and self._is_new_and_listed(path) else [])
         if not watch.is_complete:
             opened |= {path for path, status in found.items() if status.st_atime_ns != UNREAD_NS}
             opened |= self.entries.keys() - found.keys()

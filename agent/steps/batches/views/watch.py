@@ -4,15 +4,19 @@ inotify tells both at no cost for the files that were left alone. Where it has m
 the agent, every entry is looked at, and the time of a file's last access shows whether it was read.
 """
 
+import ctypes
 import os
 import posixpath
+import struct
 from pathlib import Path
 from typing import Final
 
-from cloudless.host import inotify
+from cloudless.host import inotify, linux
 
 UNREAD_NS: Final = 10**9  # the time of access that a file gets
 _ACCESSED, _OPENED, _IS_DIRECTORY = 0x1, 0x20, 0x4000_0000
+_NO_FOLLOW, _TIMES = 0x100, 0x820
+_STATX: Final = struct.Struct("=I60xqI4xqI")  # its mask, and the times of access and birth
 
 
 class Watch:
@@ -66,3 +70,13 @@ def shows_reads(directory: Path) -> bool:
         os.utime(file.fileno(), ns=(UNREAD_NS, 2 * UNREAD_NS))
         os.pread(file.fileno(), 1, 0)
         return os.fstat(file.fileno()).st_atime_ns != UNREAD_NS
+
+
+def was_listed(parent: int, name: str) -> bool:
+    """Returns whether a directory was read since it was made, which no server or watch sees of an item's own. Before
+    Linux 6.13, the time of access misses a listing within the same tick of the clock."""
+    found = ctypes.create_string_buffer(256)
+    if not hasattr(linux.libc, "statx") or linux.libc.statx(parent, os.fsencode(name), _NO_FOLLOW, _TIMES, found):
+        return False
+    mask, *times = _STATX.unpack_from(found)
+    return mask & _TIMES == _TIMES and times[:2] > times[2:]

@@ -97,6 +97,13 @@ async def test_only_what_an_item_opens_travels_and_its_result_says_what_it_saw(n
     assert len(seen[os.path.abspath("table")]) == 32
 
 
+async def test_a_listing_of_a_directory_that_the_item_has_made_is_noted(node):
+    script = "mkdir -p new/read new/unread; sleep 0.02; ls new/read; touch new/read/a; cp input new/unread # {}"
+    async with node.agent(script):
+        node.offer_file("input")
+        assert json.loads((await node.result())[1]["notes"])["listed"] == [os.path.abspath("new/read")]
+
+
 async def test_items_that_run_at_once_do_not_see_each_others_files(node):
     async with node.agent(f"echo {{}} >mine; {WAIT}; cat mine ~/project/mine ../project/mine", slots=2):
         node.offer("a")
