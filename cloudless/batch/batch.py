@@ -15,7 +15,7 @@ from cloudless.batch import definition, hints, identity, own_nodes, revisions, r
 from cloudless.batch.core import batches
 from cloudless.batch.core.invocation import Invoker
 from cloudless.batch.driver import Driver
-from cloudless.batch.files import named, paths, trees, view
+from cloudless.batch.files import layout, named, paths, trees, view
 from cloudless.batch.files.access import SCRIPT_BYTES_MAX, variables_in
 from cloudless.batch.files.answers import Answers
 from cloudless.batch.files.contents import Catalogue
@@ -75,6 +75,10 @@ def run(
         project, access = view.opened(
             [sent.named, *owns], is_visible, catalogue, has_image=bool(options.image), digest_of=digest_of
         )
+        if not (options.image or options.gpus or packages.NODES_OWN in options.programs):
+            project.layout.watched = layout.watched_names(project.layout, is_visible)
+        if any(layout.is_watched(paths.in_view(path), project.layout) for path in options.include):
+            requirements = (requirements or packages.Requirements(None, None))._replace(needs_system=True)
         items = [_within_view(item, project, options) for item in items]
         shared = {path: digest_of(path) for path in sent.named.files if project.is_users(paths.in_view(path))}
         variables = _variables_read(sent.words, shared, options)

@@ -70,6 +70,7 @@ class Driver:
         self._held: list[runs.Outcome] = []  # results that are taken again after that
         self._has_had_round: set[str] = set()
         self._programs: dict[str, bool] = {}  # that items have lacked, and whether they could be added
+        self._has_system: bool | None = None  # None: no item has missed it
         self._pages: list[runs.Page] = []
         self._resubmitted: Counter[str] = Counter()
         self._waits_for_room, self._keeps_others, self._polled_s = False, False, time.monotonic()
@@ -100,7 +101,8 @@ class Driver:
         pending = {page.keys[at] for page in self._pages if page.is_live for at in page.open}
         if self._options.at_most_once:  # the user has not seen these failures yet
             self._take([outcome for key, outcome in failed.items() if key not in pending])
-        self._todo = deque(key for key in self._open if key not in pending)
+        waiting = {*pending, *self._next_round, *(outcome.key for outcome in self._held)}
+        self._todo = deque(key for key in self._open if key not in waiting)
         self._summary.is_submitted = bool(pending)
         if pending & self._open.keys():
             self._observer.note(
@@ -338,7 +340,7 @@ class Driver:
                 self._has_had_round.add(outcome.key)
                 self._open[outcome.key] = item
                 self._next_round.append(outcome.key)
-            elif outcome.code == batches.PROGRAM_MISSING and may_repeat and self._adds_programs(outcome):
+            elif may_repeat and self._adds_software(outcome):
                 self._open[outcome.key] = item
                 self._todo.append(outcome.key)
             elif outcome.code in _LOSSES and may_repeat and self._resubmitted[outcome.key] < RESUBMISSIONS_MAX:
@@ -350,8 +352,14 @@ class Driver:
             else:
                 self._collector.failed(item, outcome)
 
-    def _adds_programs(self, outcome: runs.Outcome) -> bool:
-        """Adds the programs that an item has lacked to the batch, and returns whether the item should run again."""
+    def _adds_software(self, outcome: runs.Outcome) -> bool:
+        """Adds what an item has lacked of the user's software, and returns whether the item should run again."""
+        if outcome.code == batches.SYSTEM_MISSING:
+            if self._has_system is None:
+                self._has_system = self._submitter.add_system()
+            return self._has_system
+        if outcome.code != batches.PROGRAM_MISSING:
+            return False
         names = re.findall(r"it needs the program ([^;]+)", outcome.message)
         if new := [name for name in names if name not in self._programs]:
             self._programs |= dict.fromkeys(new, self._submitter.add_programs(new))

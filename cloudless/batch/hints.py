@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from cloudless.batch.core import batch_files
+from cloudless.batch.core import batch_files, batches
 from cloudless.batch.model import MapOptions, MapResult
 from cloudless.batch.outputs import merge
 from cloudless.batch.software import packages
@@ -24,6 +24,7 @@ _BY_CODE: Final = {
     merge.UNSEEN: "move your file away, or show it to items with --include",
     merge.OUTSIDE: "if the command may write there, name the directory with --include",
     batch_files.FILE_NOT_SENT: "--exclude hides a file from items, and `cloudlessctl node own` makes a node your own",
+    batches.SYSTEM_MISSING: "--include PATH sends your system ahead, and --exclude PATH runs items without that file",
     batch_files.NO_TRUE_VIEW: "a node with containers shows items all your files at their own paths",
 }
 

@@ -66,15 +66,23 @@ class Submitter:
         if not all(found) or set(new.values()).issubset(before.wishes) or packages.NODES_OWN in self._options.programs:
             return False
         wished = {wish.package: wish for wish in before.wishes} | new
-        self._requirements = before._replace(wishes=tuple(sorted(wished.values())), notes=())
+        return self._tries(before._replace(wishes=tuple(sorted(wished.values())))) and new.keys() <= self._granted
+
+    def add_system(self) -> bool:
+        """Shows the user's system from the next `define` on, and returns False if no node can have it."""
+        before = self._requirements or packages.Requirements(None, None)
+        return self._uses_system or self._tries(before._replace(needs_system=True))
+
+    def _tries(self, requirements: packages.Requirements) -> bool:
+        before, self._requirements = self._requirements, requirements._replace(notes=())
         self.forget()
         try:
             self.prepare()
         except FailedPrecondition as error:
             self._note(f"note: {error.message}; {error.remedy}")
-            self._requirements = before._replace(notes=())
+            self._requirements = before
             return False
-        return new.keys() <= self._granted
+        return self._uses_system or not requirements.needs_system
 
     def forget(self) -> None:
         """Makes the next items run under a new definition, with new facts."""

@@ -68,20 +68,45 @@ def test_map_leaves_what_gnu_parallel_leaves_or_fails_without_harm(pool, runtime
 
 @pytest.mark.parametrize("interrupt", [signal.SIGKILL, signal.SIGINT], ids=["kill", "ctrl-c"])
 def test_an_interrupted_merge_ends_as_the_loop_does_and_can_be_undone(pool, tmp_path, interrupt):
-    script, trees = "for f in {}/*; do echo more >>$f; done; mv {}/0 {}.first; echo {}", []
+    script, trees = "for f in {}/*; do echo more >>$f; done; mv {}/0 {}.first; seq -f {}%g 30000", []
     for top in ("loop", "pool"):
         for path in (tmp_path / top / directory / str(name) for directory in "abc" for name in range(300)):
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text("line\n")
         trees.append(tree_of(tmp_path / top))
-    assert parallel(script, ":::", *"abc", cwd=tmp_path / "loop").returncode == 0
+    printed = parallel("-k", script, ":::", *"abc", cwd=tmp_path / "loop").stdout.decode()
+    assert len(printed) > 2**17  # more than a pipe holds, so the batch cannot end before the signal
     arguments, project = (*"abc", "-k", "--merge", *RUNTIMES["containerd"], "--", script), tmp_path / "pool"
     with pool.start(*arguments, cwd=project) as process:
         while process.poll() is None and all((project / each / "1").read_text() == "line\n" for each in "abc"):
             pass
         process.send_signal(interrupt)
+        process.communicate()
     assert process.returncode
-    assert pool.map(*arguments, cwd=project)[0] == "a\nb\nc\n"
+    assert pool.map(*arguments, cwd=project)[0] == printed
     assert tree_of(project) == tree_of(tmp_path / "loop")
     pool.map("--undo", cwd=project)
     assert tree_of(project) == trees[1]
+
+
+@pytest.mark.parametrize("runtime", ["containerd", "process"])
+def test_dates_of_directories_and_links_come_back_and_a_listing_decides_a_repeat(pool, tmp_path, runtime):
+    (project := tmp_path / "project/parts").mkdir(parents=True)
+    script = "ls parts >{}.seen; mkdir {}; ln -s x {}/link; touch -h -d @1000 {}/link {}"
+    arguments, options = ("--merge", *RUNTIMES[runtime], "--", script), {"stdin": "a\n", "cwd": project.parent}
+    pool.map(*arguments, **options)
+    assert [(project.parent / name).lstat().st_mtime for name in ("a", "a/link")] == [1000, 1000]
+    assert "1 had a result already" in pool.map(*arguments, **options)[1]
+    (project / "new").touch()
+    assert "--overwrite" in pool.run(*arguments, **options).stderr
+
+
+def test_a_detached_item_runs_again_if_a_file_that_it_read_has_changed(pool, tmp_path):
+    (project := tmp_path / "project").mkdir()
+    (project / "job.sh").write_text("cat conf >$1.out")
+    (project / "conf").write_text("old")
+    arguments, options = ("--merge", *RUNTIMES["containerd"], "--", "sh", "job.sh"), {"stdin": "a\n", "cwd": project}
+    pool.map("--detach", *arguments, **options)
+    (project / "conf").write_text("new")
+    pool.map(*arguments, stdin="a\nb\n", cwd=project)
+    assert [(project / f"{name}.out").read_text() for name in "ab"] == ["new", "new"]

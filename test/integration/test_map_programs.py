@@ -50,7 +50,7 @@ def test_items_run_the_users_own_programs_with_their_libraries_and_settings(pool
     Path("job.py").write_text(
         "import socket, sqlite3, subprocess, sys\n"
         "socket.gethostbyname('localhost')\n"
-        "subprocess.run(['perl', '-MPOSIX', '-e', 'print $^V, floor(2.5), -s \"/etc/passwd\"'], check=True)\n"
+        "subprocess.run(['perl', '-MPOSIX', '-e', 'print $^V, floor(2.5), -s \"/etc/os-release\"'], check=True)\n"
         "open(sys.argv[1] + '.done', 'w').close()\n"
     )
     local = subprocess.run([sys.executable, "job.py", "local"], capture_output=True, text=True, check=True).stdout
@@ -62,3 +62,21 @@ def test_items_run_the_users_own_programs_with_their_libraries_and_settings(pool
 def test_a_node_without_the_users_version_of_a_program_gets_no_items(pool):
     _, said = pool.map("a.wav", "-l", "node=phone", "--", "perl", "-v", status=FailedPrecondition.exit_code)
     assert "--with perl takes conda-forge's version" in said
+
+
+@pytest.mark.parametrize("node", ["server", "laptop"])
+@pytest.mark.parametrize("probe", ["os.system('/usr/bin/perl -e print+7')", "print(os.path.exists('/usr/share/perl'))"])
+def test_no_item_goes_on_without_a_file_of_the_users_system(pool, node, probe):
+    Path("job.py").write_text(f"import os, pwd\n{probe}\nprint(pwd.getpwuid(os.getuid()).pw_name)\n")
+    local = subprocess.run([sys.executable, "job.py"], capture_output=True, text=True, check=True).stdout
+    assert pool.map("-l", f"node={node}", "--", "python", "job.py", stdin="a\nb\nc\nd\ne\n")[0] == 5 * local
+
+
+def test_a_lent_node_gets_no_file_of_the_users_system(pool):
+    arguments = "-l", "node=server", "-N0", "--", "[ -d /usr/share/perl ] || echo absent; id -un"
+    pool.fabric.ctl("node", "own", "server", "--no")
+    try:
+        assert "looks for /usr/share/perl" in pool.map(*arguments, stdin="a\n", status=1)[1]
+        assert pool.map("--exclude", "/usr/share/perl", *arguments, stdin="a\n")[0] == "absent\nroot\n"
+    finally:
+        pool.fabric.ctl("node", "own", "server")

@@ -57,7 +57,10 @@ class Packing:
     def changes(self, place: int, trace: Trace) -> Changes:
         """Returns the changes of the item whose work is in `place`. Raises InvalidArgument for too many files."""
         seen = {path: state for path, state in trace.seen.items() if self._is_noted(path, state)}
-        changes, deleted = Changes(notes=batch_files.Notes(seen=seen, listed=trace.listed)), list(trace.deleted)
+        changes, deleted = (
+            Changes(notes=batch_files.Notes(seen=seen, listed=list(filter(self._is_returned, trace.listed)))),
+            list(trace.deleted),
+        )
         changes.notes.is_networked = trace.is_networked
         with entered(place, WORK) as work:
             for path, status in walk(work):
@@ -176,14 +179,16 @@ class Packing:
     def _entry(self, work: int, path: str, status: os.stat_result, changes: Changes) -> Iterator[bytes]:
         kind, mode, name = _KINDS[stat.S_IFMT(status.st_mode)], stat.S_IMODE(status.st_mode), self._name(path)
         if kind is tarstream.Kind.DIRECTORY:
-            yield tarstream.header(tarstream.Entry(name, kind, mode))
+            yield tarstream.header(tarstream.Entry(name, kind, mode, mtime_ns=status.st_mtime_ns))
             return
         _, *parents, last = path.split("/")
         with entered(work, *parents) as directory:
             if kind is tarstream.Kind.SYMLINK:
                 target = os.readlink(os.fsencode(last), dir_fd=directory)
                 target = self.view.sub(b"", target) if self.view else target
-                yield tarstream.header(tarstream.Entry(name, kind, target=os.fsdecode(target)))
+                yield tarstream.header(
+                    tarstream.Entry(name, kind, target=os.fsdecode(target), mtime_ns=status.st_mtime_ns)
+                )
                 return
             with opened_file(directory, last) as file:
                 entry = tarstream.Entry(name, kind, mode, status.st_size, mtime_ns=status.st_mtime_ns)

@@ -48,6 +48,7 @@ _EXPLAINING: Final = (
     batch_files.FILE_NOT_SENT,
     batch_files.NO_TRUE_VIEW,
     batches.PROGRAM_MISSING,
+    batches.SYSTEM_MISSING,
     batches.INPUT_MISSING,
 )
 
@@ -147,7 +148,9 @@ class ShellRunner:
     async def _open_views(self, layout: Layout, shared: Collection[str]) -> Views:
         is_alike = layout.system is None or layout.system.machine == platform.machine()
         if self.container is not None and is_alike and not self.source.is_archived:
-            mounted = MountedViews(self.source.directory.parent, self.source, layout, self.container)
+            mounted = MountedViews(
+                self.source.directory.parent, self.source, layout, self.container, stop=self._slots.interrupt
+            )
             self._resources.push_async_callback(mounted.close)
             try:
                 await mounted.open()
@@ -187,6 +190,8 @@ class ShellRunner:
                 if not _has_downloads(task):
                     commit(task)
 
+        if isinstance(self._views, MountedViews) and (lacking := self._views.lacking):
+            raise InvalidArgument(lacking.message, reason=lacking.code)
         try:
             async with self._directory_lock:
                 await blocking(prepare)

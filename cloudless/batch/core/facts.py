@@ -23,7 +23,7 @@ FOR_ALL: Final = "shared/facts-"  # begins the name of the facts for all items; 
 ADDED: Final = "/.cloudless"  # the directory of a view that is not the user's
 PROGRAMS: Final = f"{ADDED}/programs"  # last on an item's PATH, with a name for each program that the user has
 LOCALES: Final = f"{ADDED}/locales"  # packed, for a node that lacks them
-NODE_ETC: Final = "/.node-etc"  # has the node's /etc in a view with the user's system
+OF_NODE: Final = "/.node-"  # with `etc`, `usr`, `passwd` or `group`: the node's own, where a view has the user's
 # The state of a path is one of these, the digest of a file that was read, or the stamp of an entry that was not.
 ABSENT, DIRECTORY = "", "directory"
 QUESTION_CHARS_MAX: Final = 8192
@@ -90,7 +90,8 @@ class Layout(msgspec.Struct):
 
     `places` yield to a directory in which the image has files, and `required` ones do not. `links` are symbolic links
     in the root. `models` has the variables that name caches of models; what items write there stays on their node,
-    as it does in the hidden directories of `home`.
+    as it does in the hidden directories of `home`. `watched` has the user's names in some directories of the system,
+    which matter unless `system` shows those.
     """
 
     directory: str = "/"
@@ -101,10 +102,13 @@ class Layout(msgspec.Struct):
     links: dict[str, str] = {}
     models: dict[str, str] = {}
     system: System | None = None
+    watched: dict[str, list[str]] = {}
+    user: str = "nobody"
+    group: str = "nogroup"
 
     @property
     def system_directories(self) -> list[str]:
-        return self.system.directories if self.system else []
+        return self.system.directories if self.system else [path for path in self.watched if path.count("/") == 1]
 
 
 class Facts(msgspec.Struct, omit_defaults=True):

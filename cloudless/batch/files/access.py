@@ -24,8 +24,10 @@ SCRIPT_BYTES_MAX: Final = 2**20
 
 
 def variables_in(text: str, names: Collection[str]) -> list[str]:
-    """Returns those of the names that stand in the text as a program would look a variable up."""
-    return sorted(set(re.findall(r"""(?:[$"'.{]|%\{?)([A-Za-z_]\w*)""", text)).intersection(names))
+    """Returns those of the names that stand in the text as a program would look a variable up, also by a prefix."""
+    words = set(re.findall(r"""(?:[$"'.{^!]|%\{?)([A-Za-z_]\w*)""", text))
+    prefixes = tuple(word.upper() for word in words if re.fullmatch(r"[A-Za-z]\w+_", word))
+    return sorted(name for name in names if name in words or name.startswith(prefixes))
 
 
 class Access:

@@ -48,7 +48,7 @@ class Answers:
     def for_all(self, named: Named) -> Facts:
         """Returns the facts with which each node begins."""
         project, layout = self.project, self.project.layout
-        tops = (*layout.places, *layout.required, *layout.system_directories)
+        tops = (*layout.places, *layout.required, *(layout.system.directories if layout.system else ()))
         told = self._places([*tops, facts.PROGRAMS, *map(paths.in_view, named.places)])
         told.layout, size_bytes, self.has_shared = layout, 0, bool(named.files or layout.system)
         added = (path for path in project.added if is_below(path, facts.ADDED))

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import platform
 import re
-from collections.abc import Iterable
+import sys
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Final
 
@@ -20,6 +22,20 @@ _SYSTEM: Final = re.compile(
 )
 _USERS_IN_SYSTEM: Final = ("/var/tmp", "/var/home", "/var/mnt", "/run/media")  # noqa: S108
 _WITH_PROGRAMS: Final = "/bin /etc /lib /lib32 /lib64 /nix /sbin /snap /usr /var/cache /var/lib"
+_WATCHED: Final = (
+    "/etc /usr /usr/bin /usr/lib /usr/sbin /usr/share /usr/local /usr/local/bin /usr/local/lib /usr/local/share"
+)
+# Every program's start, or a connection, looks for these. They belong to the node's C library, Python and network.
+_OF_THE_NODE: Final = re.compile(
+    r"ld\.so\..*|lib(32|64|x32)|.*-linux-\w+|gconv|i18n|locale.*|localtime|timezone|zoneinfo|terminfo|python3.*"
+    r"|(gai|host|nscd|krb5|resolv)\.conf|services|protocols|ssl|pki|ca-certificates|crypto-policies|gnutls|gss|gcrypt"
+    r"|.*[-_](release|version)|machine-id|selinux|[fm]tab|inputrc|cuda.*|OpenCL|system-fips"
+)
+# Libraries run these to learn about the machine, and do without them.
+DESCRIBING: Final = frozenset(
+    {"ldconfig", "lscpu", "nvidia-smi", "fc-list", "lsb_release", "sysctl", "getconf", "dpkg"}
+    | {"ip", "ifconfig", "arp", "netstat"}  # for `uuid.getnode`
+)
 _DATA_IN_SYSTEM: Final = re.compile(r"/(var|Library|run/user|usr/(local/)?(share|src))/.+")
 
 
@@ -50,6 +66,7 @@ def layout_of(input_directories: Iterable[str], *, has_image: bool) -> Layout:
     models = {name: in_view(path) for name, path in model_caches().items()}
     os.umask(umask := os.umask(0o077))
     found = Layout(directory, home, umask, required=[facts.ADDED, directory], models=models)
+    found.user, found.group = _account()
     tops = [f"/{name}" for name in _root_names() if name[0] != "." and not _SYSTEM.fullmatch(name)]
     for path in (*tops, *_USERS_IN_SYSTEM) if os.sep == "/" else ():
         if os.path.islink(path) and path in tops:
@@ -78,6 +95,39 @@ def own_system() -> System:
         identity=system_identity(),
         path=os.pathsep.join(os.get_exec_path()),
     )
+
+
+def watched_names(layout: Layout, is_visible: Callable[[str], bool]) -> dict[str, list[str]]:
+    """Returns what this machine has in the directories of its system. On another system than Linux, only the programs
+    can mean the same to an item."""
+    found: dict[str, list[str]] = {}
+    with_work = {
+        f"/{place.split('/')[1]}" for place in (*layout.required, *layout.places)
+    }  # those are mounted as they are
+    for directory in (path for path in _WATCHED.split() if not any(is_below(path, top) for top in with_work)):
+        names = []
+        with contextlib.suppress(OSError):
+            names = os.listdir(directory) if sys.platform == "linux" or directory.endswith("bin") else []
+        wanted = (name for name in names if name not in DESCRIBING and not _OF_THE_NODE.fullmatch(name))
+        found[directory] = [name for name in wanted if is_visible(f"{directory}/{name}")]
+    return found
+
+
+def is_watched(path: str, layout: Layout) -> bool:
+    """Returns whether an item would have to look for one of the user's names to get to the path."""
+    steps = (step for step in (Path(path), *Path(path).parents) if step.as_posix() not in layout.watched)
+    return any(step.name in layout.watched.get(step.parent.as_posix(), ()) for step in steps)
+
+
+def _account() -> tuple[str, str]:
+    """Returns the names of the user and their group."""
+    if sys.platform != "win32":
+        import grp
+        import pwd
+
+        with contextlib.suppress(KeyError):
+            return pwd.getpwuid(os.getuid()).pw_name, grp.getgrgid(os.getgid()).gr_name
+    return Layout().user, Layout().group
 
 
 def _root_names() -> list[str]:

@@ -21,7 +21,7 @@ from cloudless.batch.core import facts
 from cloudless.batch.core.facts import Entry, Layout, Way, is_below
 from cloudless.batch.files import paths
 from cloudless.batch.files.contents import Catalogue, Content, Extent
-from cloudless.batch.files.layout import own_system
+from cloudless.batch.files.layout import DESCRIBING, own_system
 from cloudless.host import portable
 
 _LINKS_MAX: Final = 40
@@ -29,11 +29,6 @@ _KINDS: Final = (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK)
 _DIRECTORY: Final = Entry(stat.S_IFDIR | 0o755)
 _PROGRAM: Final = Entry(stat.S_IFREG | 0o755, size=1)
 _OF_NETWORK: Final = ("hostname", "hosts", "nsswitch.conf", "resolv.conf")  # in /etc, where they stay the node's
-# Libraries run these to learn about the machine, and do without them.
-_DESCRIBING: Final = frozenset(
-    {"ldconfig", "lscpu", "nvidia-smi", "fc-list", "lsb_release", "sysctl", "getconf", "dpkg"}
-    | {"ip", "ifconfig", "arp", "netstat"}  # for `uuid.getnode`
-)
 
 
 class _Preserved(NamedTuple):
@@ -59,9 +54,10 @@ class Project:
         """Decides whether views have this machine's programs, with their libraries and settings."""
         layout = self.layout
         layout.system = own_system() if is_shown else None
-        places = (*layout.places, *layout.required, *layout.system_directories)
+        places = (*layout.places, *layout.required, *(layout.system.directories if layout.system else ()))
         self._places = tuple(f"{place.rstrip('/')}/" for place in places)
-        links = {name: Entry(stat.S_IFLNK | 0o777, target=f"{facts.NODE_ETC}/{name}") for name in _OF_NETWORK}
+        targets = {name: f"etc/{name}" for name in _OF_NETWORK} | {"passwd": "passwd", "group": "group"}
+        links = {name: Entry(stat.S_IFLNK | 0o777, target=facts.OF_NODE + target) for name, target in targets.items()}
         self._made_up["/etc"] = links if is_shown else {}
 
     def add(self, path: str, local: str) -> None:
@@ -236,4 +232,4 @@ def _programs() -> dict[str, Entry]:
     for directory in filter(os.path.isabs, os.get_exec_path()):
         with contextlib.suppress(OSError):
             names.update(name.removesuffix(".exe") for name in os.listdir(directory))
-    return dict.fromkeys(names - _DESCRIBING, _PROGRAM)
+    return dict.fromkeys(names - DESCRIBING, _PROGRAM)

@@ -169,7 +169,7 @@ class Collector:
         if self._has_failed_files:
             shutil.rmtree(self._failed / planned.item.name, ignore_errors=True)
         if self._results is not None and not self._prints:
-            saw = self._results.journal.note_seen(received.read)
+            saw = self._results.journal.note_read(received, self._project.is_visible)
             return [(planned, outcome, self._results.stage(received)._replace(source=planned.source, saw=saw))]
         self._print(planned, outcome, received)
         return []

@@ -15,6 +15,7 @@ import msgspec
 
 from cloudless.batch.files.trees import digest_of
 from cloudless.batch.outputs.path_states import decoded, encoded, has_state
+from cloudless.batch.outputs.received import Received, listed_by
 from cloudless.errors import FailedPrecondition
 from cloudless.host.file_errors import writing
 from cloudless.host.files import write_atomic
@@ -50,6 +51,8 @@ class Journal(Generic[L]):
         self._has_reads = False
         self._seen: dict[str, dict[str, str]] = {}
         self._is_current: dict[str, bool] = {}
+        self._names: dict[str, str] = {}
+        self.existed: dict[str, bool] = {}  # before the command first changed the path
         self.lines: list[L] = []  # those that it had when it was opened, other than digests
         self._digests: dict[str, tuple[str, str]] = {}
         self._staging, self._count = directory / "partial", 0
@@ -124,6 +127,11 @@ class Journal(Generic[L]):
             self._append(Line(saw=name, seen=states))
         return name
 
+    def note_read(self, received: Received, is_visible: Callable[[str], bool]) -> str:
+        """Records what an item has read and listed, as `note_seen` does."""
+        listed = (os.path.join(path, "") for path in listed_by(received))
+        return self.note_seen(received.read | {path: self.names_in(path, is_visible) for path in listed})
+
     def has_seen(self, name: str, path: str) -> bool:
         return encoded(path) in self._seen.get(name, ())
 
@@ -131,8 +139,22 @@ class Journal(Generic[L]):
         """Returns whether the paths of `note_seen` still have their states, as far as each `counts`."""
         if name not in self._is_current:
             seen = ((decoded(path), state) for path, state in self._seen.get(name, {}).items())
-            self._is_current[name] = all(has_state(path, state, self.digest) for path, state in seen if counts(path))
+            self._is_current[name] = all(self._is_as_seen(path, state, counts) for path, state in seen if counts(path))
         return self._is_current[name]
+
+    def _is_as_seen(self, path: str, state: str, counts: Callable[[str], bool]) -> bool:
+        return self.names_in(path, counts) == state if path.endswith(os.sep) else has_state(path, state, self.digest)
+
+    def names_in(self, directory: str, is_visible: Callable[[str], bool]) -> str:
+        """Returns the state of a listing, whose path ends in a separator. The command's own changes do not count."""
+        if directory not in self._names:
+            found: set[str] = set()
+            with contextlib.suppress(OSError):
+                found = set(filter(is_visible, (directory + name for name in os.listdir(directory))))
+            existed = {path: did for path, did in self.existed.items() if os.path.dirname(path) + os.sep == directory}
+            found = {path for path in found | existed.keys() if existed.get(path, True)} - {directory + "__pycache__"}
+            self._names[directory] = hashlib.sha256(os.fsencode("\0".join(sorted(found)))).hexdigest()[:32]
+        return self._names[directory]
 
     def new_path(self) -> Path:
         """Returns an unused path in the staging area."""

@@ -9,7 +9,6 @@ command runs its items in order.
 from __future__ import annotations
 
 import os
-import posixpath
 import re
 import stat
 from collections.abc import Iterator, Mapping, Sequence
@@ -25,7 +24,7 @@ from cloudless.batch.files.project import Project
 from cloudless.batch.model import Existing
 from cloudless.batch.outputs.merge_journal import MergeJournal
 from cloudless.batch.outputs.path_states import ABSENT, DIRECTORY, has_state
-from cloudless.batch.outputs.received import Received, Written, parts_of
+from cloudless.batch.outputs.received import Received, Written, listed_by, parts_of
 from cloudless.batch.outputs.transaction import Changes
 from cloudless.batch.pages import Planned
 from cloudless.errors import FailedPrecondition
@@ -110,12 +109,15 @@ class Merger:
         changed = [path for path, (before, after) in plan.states.items() if after not in (before, DIRECTORY)]
         read = {path: state for path, state in seen.items() if path not in touched}
         self._check_order(planned, read, changed)
-        listed, with_new_entries = _listed_by(received), _with_new_entries(plan)
+        listed, with_new_entries = listed_by(received), _with_new_entries(plan)
         if depends:
             self._check_no_later(planned, {*read, *changed}, changed, listed)
         if not self.ignores_listings and (both := listed & self._with_new_entries | with_new_entries & self._listed):
             raise _refusal(LISTED, f"items list {paths.shown(min(both))}/, in which others add or delete files")
-        printed, saw = prints and batches.STDOUT in received.streams, self._journal.journal.note_seen(received.read)
+        printed, saw = (
+            prints and batches.STDOUT in received.streams,
+            self._journal.journal.note_read(received, self._project.is_visible),
+        )
         self._journal.keep_output(planned.item.name, received.streams[batches.STDOUT] if printed else None)
         plan.warnings += self._journal.apply(planned, plan, printed=printed, saw=saw, preserving=self._project.preserve)
         self._listed |= listed
@@ -244,12 +246,6 @@ class Merger:
             plan.warnings.append(f"{shown} is replaced, and its other hard links are unchanged")
         plan.states[path] = plan.states.get(path, (now,))[0], after
         return True
-
-
-def _listed_by(received: Received) -> set[str]:
-    """Returns the directories that an item has listed, without those in which Python has looked for its modules."""
-    with_modules = {posixpath.dirname(path) for path in received.notes.seen if path.endswith(".py")}
-    return {paths.local(path) for path in received.notes.listed if path not in with_modules}
 
 
 def _with_new_entries(plan: Changes) -> set[str]:

@@ -106,6 +106,7 @@ class MergeJournal:
             self.writes[path] = Write(
                 line.item, after, earlier.original if earlier and earlier.state == before else before
             )
+            self.journal.existed[path] = self.writes[path].original != ABSENT
 
     def begin(self, work: str, shared: Mapping[str, str], packages: str, world: str = "") -> str:
         """Records the current work, and finds which earlier works still match it. `shared` has the digests of the files

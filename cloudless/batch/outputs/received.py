@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import posixpath
 import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
@@ -12,7 +13,7 @@ from typing import BinaryIO, Final, NamedTuple
 
 from cloudless.archive import tarstream
 from cloudless.batch.core import artifacts, batch_files, batches
-from cloudless.batch.files import trees
+from cloudless.batch.files import paths, trees
 from cloudless.host import portable
 from cloudless.host.file_errors import writing
 
@@ -56,6 +57,12 @@ def gist_of(received: Received) -> object:
         and (file.entry.size or not os.path.lexists(os.path.join(*file.parts)))  # a second run may leave that alone
     }
     return files, set(received.notes.deleted), content(received.streams.get(batches.STDOUT))
+
+
+def listed_by(received: Received) -> set[str]:
+    """Returns the directories that an item has listed, without those in which Python has looked for its modules."""
+    with_modules = {posixpath.dirname(path) for path in received.notes.seen if path.endswith(".py")}
+    return {paths.local(path) for path in received.notes.listed if path not in with_modules}
 
 
 def parts_of(name: str) -> tuple[str, ...]:

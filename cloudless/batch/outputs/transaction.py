@@ -46,7 +46,7 @@ class Step(NamedTuple):
     after: str
     stem: str = ""  # empty for a directory
     modes: Sequence[int] = ()  # of a directory
-    times_ns: Sequence[int] = ()  # of a file whose content stays
+    times_ns: Sequence[int] = ()  # of a file whose content stays, or of a new directory
 
     @property
     def kept(self) -> str:
@@ -58,7 +58,7 @@ class Step(NamedTuple):
 
     def is_pending(self) -> bool:
         """Returns whether a step of a file or link has yet to be applied."""
-        if self.times_ns:
+        if self.stem and self.times_ns:
             return os.path.isfile(self.path) and os.stat(self.path).st_mtime_ns == self.times_ns[0]
         if self.stem and self.after == ABSENT:
             return os.path.lexists(self.path) and not os.path.lexists(f"{self.stem}.gone")
@@ -90,7 +90,8 @@ def prepare(changes: Changes, new_stem: Callable[[str], str], umask: int) -> lis
         directories.add(path)
         mode = _mode(path) if before == DIRECTORY else 0o777 & ~umask
         # It may only lose permissions, and none of its owner.
-        writes.append(Step(path, before, after, modes=(mode, mode & (written.entry.mode | 0o7700))))
+        modes, time_ns = (mode, mode & (written.entry.mode | 0o7700)), written.entry.mtime_ns
+        writes.append(Step(path, before, after, modes=modes, times_ns=(0, time_ns) if time_ns and not before else ()))
     for path, time_ns in changes.dated.items():
         if path not in changes.written and os.path.isfile(path) and path not in deleted:
             writes.append(_keeping(Step(path, "", "", new_stem(path), times_ns=(os.stat(path).st_mtime_ns, time_ns))))
@@ -122,6 +123,9 @@ def _stage(written: Written, staged: str, earlier: str, umask: int) -> None:
     the item ran, unless the umask allows that."""
     if written.entry.kind is Kind.SYMLINK:
         os.symlink(written.entry.target, staged)
+        if (time_ns := written.entry.mtime_ns) is not None:
+            with contextlib.suppress(OSError, OverflowError, NotImplementedError):
+                os.utime(staged, ns=(time_ns, time_ns), follow_symlinks=False)
         return
     set_date(written)
     shutil.move(written.content, staged)
@@ -153,7 +157,7 @@ def apply(steps: Sequence[Step], *, is_resumed: bool = False) -> list[str]:
         if is_resumed and step.stem and not step.times_ns and state_of(path) != step.before:
             raise FileExistsError(errno.EEXIST, "it has changed since", path)
         with writing(path):
-            if step.times_ns:
+            if step.stem and step.times_ns:
                 os.utime(path, ns=(step.times_ns[1], step.times_ns[1]))
             elif step.stem and step.after == ABSENT:
                 os.replace(path, f"{step.stem}.gone")
@@ -165,6 +169,9 @@ def apply(steps: Sequence[Step], *, is_resumed: bool = False) -> list[str]:
                     os.chmod(path, _mode(path) & (step.modes[1] | 0o7000))
             elif not _remove_directory(path):
                 warnings.append(f"it deleted {paths.shown(path)}, which stays because it has other files here")
+    for step in (step for step in steps if step.times_ns and not step.stem):  # each new entry has changed that time
+        with contextlib.suppress(OSError, OverflowError):
+            os.utime(step.path, ns=(step.times_ns[1], step.times_ns[1]))
     return warnings
 
 
@@ -222,7 +229,7 @@ def _source(step: Step, made: Mapping[str, str]) -> str:
 def _revert(step: Step, source: str) -> bool:
     """Gives the path its old state if it has the new one, and returns whether it then has the old one."""
     path, now = step.path, state_of(step.path)
-    if step.times_ns:
+    if step.stem and step.times_ns:
         if os.path.isfile(path) and abs(os.stat(path).st_mtime_ns - step.times_ns[1]) <= 2e9:  # FAT rounds
             os.utime(path, ns=(step.times_ns[0], step.times_ns[0]))
         return True

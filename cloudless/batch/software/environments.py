@@ -57,7 +57,7 @@ class Environments:
         if "r-base" in stated:  # the user's libraries are for another R
             wishes = [Wish(wish.package) if wish.package.startswith("r-") else wish for wish in wishes]
         wanted = wanted._replace(wishes=tuple(wishes))
-        if any(wish.version for wish in wanted.wishes) and platforms:
+        if (wanted.needs_system or any(wish.version for wish in wanted.wishes)) and platforms:
             wanted, platforms = self._with_users_versions(wanted, platforms, hosts)
         for fallback in wanted.fallbacks:
             try:
@@ -88,6 +88,9 @@ class Environments:
             for cause in sorted(set(filter(None, causes.values()))):
                 self._note(f"warning: some nodes get no items: {cause}")
             return wanted, served
+        if wanted.needs_system and not hosts.platforms:
+            what = "only this computer, or an own machine of its kind with containers, can show the files of its system"
+            raise FailedPrecondition(what, reason="NoOwnNodes", remedy="--exclude PATH runs items without that file")
         if not hosts.platforms:
             flags = " ".join(f"--with {wish.package}" for wish in needed)
             remedy = f"{flags} takes conda-forge's version, and --with {NODES_OWN} what the nodes have"
@@ -95,7 +98,7 @@ class Environments:
             raise FailedPrecondition(what, reason="ProgramDiffers", remedy=remedy)
         if causes:
             self._note(
-                f"note: only your own machines of this kind get items, and run your programs: {min(causes.values())}"
+                f"note: items run only on your own machines of this kind, with your programs: {min(causes.values())}"
             )
         self.uses_system = True
         self.granted.update(wish.package for wish in wanted.wishes if wish.version)
@@ -104,6 +107,8 @@ class Environments:
 
     def _why_lacking(self, wanted: Requirements, needed: Sequence[Wish], python: Interpreter) -> str:
         """Returns why conda-forge cannot give a platform the series of these programs, or "" if it can."""
+        if wanted.needs_system:
+            return "the command needs files of your system"
         if unknown := [wish.package for wish in needed if wish.version == versions.UNKNOWN]:
             return f"your {unknown[0]} has no known version"
         try:

@@ -28,7 +28,7 @@ def features_of(node: types_pb2.Node) -> dict[str, str]:
 
 
 def among(nodes: Sequence[types_pb2.Node], options: MapOptions) -> Hosts:
-    if sys.platform != "linux" or options.image:
+    if sys.platform != "linux" or options.image or options.gpus:
         return Hosts()
     hosts = [features_of(node) for node in nodes if own_machines.is_own(node) and _can_show_system(node)]
     platforms = [

@@ -47,6 +47,7 @@ class Requirements(NamedTuple):
     fallbacks: tuple[tuple[str, ...], ...] = ()  # other lines to try in turn, if the packages cannot be installed
     series: str = ""  # of the user's Python, which goes along if that of the nodes will not do
     wishes: tuple[Wish, ...] = ()  # for the programs that the command runs
+    needs_system: bool = False  # the command reads files in the user's /usr or /etc
     notes: tuple[str, ...] = ()
 
 

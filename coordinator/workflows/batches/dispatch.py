@@ -165,7 +165,7 @@ class _Exchange:
             return
         failure = Failure(result.code or "Failed", result.message)
         # Another attempt would miss the input too, and the node is not at fault. The client sends the item again.
-        retries = 0 if result.code == batches.INPUT_MISSING else None
+        retries = 0 if result.code in (batches.INPUT_MISSING, batches.SYSTEM_MISSING) else None
         if result.code in _OF_ITS_NODE:  # it costs no retry, but each node gets the item only once
             may_start = not (self._worker.each.at_most_once and result.duration_ms)
             has_other = not self._candidates.issubset((*token.failed_on, self._node))

@@ -12,17 +12,18 @@ import struct
 import sys
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from itertools import filterfalse
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.artifacts import blocking
-from cloudless.agent.steps.batches.views import mounts, offline, server
+from cloudless.agent.steps.batches.views import mounts, offline, server, system
 from cloudless.agent.steps.batches.views.base import COPIES, NETWORKED, TRACE, WORK, refused
 from cloudless.agent.steps.batches.views.source import Refused, Source
 from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.aio.waiting import run_to_completion
-from cloudless.batch.core import facts
+from cloudless.batch.core import batches, facts
 from cloudless.batch.core.facts import Layout, Refusal
 from cloudless.host.files import opened
 from cloudless.host.trees import remove_tree
@@ -41,11 +42,15 @@ class Container(NamedTuple):
 
 
 class MountedViews:
-    """Implements `Views`. `open` raises OSError on a node that cannot mount them."""
+    """Implements `Views`. `stop` ends the item in a slot. `open` raises OSError on a node that cannot mount them."""
 
     is_mounted = takes_copies = has_models = True
 
-    def __init__(self, directory: Path, source: Source, layout: Layout, container: Container) -> None:
+    def __init__(
+        self, directory: Path, source: Source, layout: Layout, container: Container, *, stop: Callable[[int], None]
+    ) -> None:
+        self._stop, self._system = stop, system.WatchedSystem(Layout(), {})
+        self.lacking: Refusal | None = None  # an item has missed the user's system, so the next ones need not start
         self.directory, self._source, self._layout, self._container = directory, source, layout, container
         self._thread = ThreadPoolExecutor(1, "batch-mounts", initializer=mounts.own_directories)
         self._mounts: mounts.Mounts | None = None
@@ -66,6 +71,8 @@ class MountedViews:
         except FileNotFoundError, ConnectionRefusedError:
             await self._start_server()
             reader, self._is_new = await self._connect(), True
+        if not self._is_new:  # it may have questions, and some answers depend on the container
+            await self._current_mounts()
         self._tasks.spawn(self._serve(reader))
         if self._is_new:
             await self.enter(1, ())
@@ -80,7 +87,10 @@ class MountedViews:
     async def _start_server(self) -> None:
         (self.directory / "agent").unlink(missing_ok=True)
         user = os.stat(batch_shell.USER, dir_fd=self._step, follow_symlinks=False)
-        words = (sys.executable, "-I", "-S", server.__file__, str(user.st_uid), str(user.st_gid))
+        layout = self._layout
+        holds_work = lambda top: any(facts.is_below(place, top) for place in (*layout.required, *layout.places))  # noqa: E731
+        unlogged = filterfalse(holds_work, layout.system_directories)
+        words = (sys.executable, "-I", "-S", server.__file__, str(user.st_uid), str(user.st_gid), *unlogged)
         process = await asyncio.create_subprocess_exec(*words, cwd=self.directory, stderr=asyncio.subprocess.PIPE)
         if said := (await process.communicate())[1]:
             raise OSError(said.decode(errors="replace").strip().splitlines()[-1])
@@ -103,14 +113,20 @@ class MountedViews:
 
     async def _answer(self, kind: str, path: str) -> None:
         answer: object
+        if kind == server.STOP:
+            self._stop(int(path))
+            return
         try:
+            is_watched = self._system.answers_for(path)
             if kind == facts.ENTRY:
-                answer = tuple(await self._source.entry(path) or ())
+                answer = tuple((self._system.entry(path) if is_watched else await self._source.entry(path)) or ())
             elif kind == facts.LISTING:
-                answer = {name: tuple(entry) for name, entry in (await self._source.listing(path)).items()}
+                entries = self._system.listing(path) if is_watched else await self._source.listing(path)
+                answer = {name: tuple(entry) for name, entry in entries.items()}
             else:
                 answer = await self._source.content(path)
         except Refused as error:
+            self.lacking = error.refusal if error.refusal.code == batches.SYSTEM_MISSING else self.lacking
             self._tell(kind, path, None, refused(error.refusal))
         except (OSError, ValueError) as error:
             self._tell(kind, path, None, refused(Refusal("InputNotWritten", f"cannot store {path}: {error}")))
@@ -134,6 +150,8 @@ class MountedViews:
                 lambda: mounts.Mounts(self._layout, server=self._server, container=process)
             )
             self._process = process
+            if self._layout.system is None:
+                self._system = system.WatchedSystem(self._layout, self._mounts.image_links)
         return self._mounts
 
     def _note_root(self, slot: int, device: int) -> None:

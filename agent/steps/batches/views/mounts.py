@@ -13,7 +13,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from cloudless.batch.core.facts import NODE_ETC, Layout, is_below
+from cloudless.agent.steps.batches.views import system
+from cloudless.batch.core.facts import OF_NODE, Layout, is_below
 from cloudless.host import linux
 
 _OPEN_TREE, _MOVE_MOUNT, _FSOPEN, _FSCONFIG, _FSMOUNT = 428, 429, 430, 431, 432  # on every architecture
@@ -63,7 +64,7 @@ class Mounts:
         self._server, self._container = self._namespace(server, "cwd"), self._namespace(container, "root")
         self._roots: dict[int, int] = {}
         with self._inside(self._container):
-            self.places = _places_of(layout)
+            self.places, self.image_links = _places_of(layout), system.links_to_image(layout)
 
     def close(self) -> None:
         self._files.close()
@@ -95,8 +96,8 @@ class Mounts:
             )  # the slot's shell needs those first
             names = [name for name in os.listdir() if name not in links and f"/{name}" not in replaced]
             trees = {name: _clone(name, _AT_RECURSIVE) for name in names}
-            if self._layout.system is not None:
-                trees[NODE_ETC[1:]] = _clone("etc", _AT_RECURSIVE)
+            moved = (name for name in ("etc", "usr") if f"/{name}" in self._layout.system_directories)
+            trees |= {OF_NODE[1:] + name: _clone(name, _AT_RECURSIVE) for name in moved}
             for tree in trees.values():
                 stack.callback(os.close, tree)
             self._files.callback(os.close, root := _new_tmpfs())
@@ -110,6 +111,9 @@ class Mounts:
             for name, target in (self._layout.links | links).items():
                 if name not in trees and "/" not in name:
                     os.symlink(target, name)
+            for name, text in system.accounts(self._layout).items():
+                Path(OF_NODE + name).write_bytes(os.fsencode(text))
+                os.chmod(OF_NODE + name, 0o644)
             for place in self.places:
                 os.makedirs(place, 0o755, exist_ok=True)
             linux.mount("", Path("/"), flags=_REMOUNT | _READ_ONLY | _NO_SUID_NO_DEVICES)

@@ -1,9 +1,9 @@
-"""Serves the user's files as a read-only FUSE file system: `python -I -S server.py UID GID`, in the views' directory.
+"""Serves the user's files as a read-only FUSE file system: `python -I -S server.py UID GID [UNLOGGED...]`.
 
-It outlives the agent, as the items do. It mounts `lower` in a mount namespace of its own, so no mount is left when it
-ends, which it does with its directory. It asks the agent on the socket `agent` for what it does not know, and logs
-what the items of slot N look up and open in `N/log`. The protocol is that of <linux/fuse.h>, version 7.31; libfuse is
-on few devices, and Python's bindings for it have no wheels.
+It runs in the views' directory, and outlives the agent, as the items do. It mounts `lower` in a mount namespace of its
+own, so no mount is left when it ends, which it does with its directory. It asks the agent on the socket `agent` for
+what it does not know, and logs what the items of slot N look up and open in `N/log`. The protocol is that of
+<linux/fuse.h>, version 7.31; libfuse is on few devices, and Python's bindings for it have no wheels.
 """
 
 import ctypes
@@ -33,6 +33,8 @@ _NO_INODE = 0xFFFF_FFFF
 _SLAVE_TREE, _READ_ONLY_NO_DEVICES = 0x84000, 7
 _SIGKILL = 1 << 8  # in a mask of signals
 _CHECK_MS = 1000
+STOP = "stop"  # asks the agent to end the item of a slot, and has no answer
+_ENDS_ITEM = ("!SystemFileMissing ", "!ProgramMissing ")  # it will run again, so it should do nothing more
 
 
 class _Unknown(Exception):
@@ -55,8 +57,8 @@ def _is_killed(pid: int) -> bool:
 class _Files:
     """Answers the kernel's requests from `known`, and raises `_Unknown` with the question that it lacks."""
 
-    def __init__(self, uid: int, gid: int) -> None:
-        self._owner = uid, gid
+    def __init__(self, uid: int, gid: int, unlogged: list[str]) -> None:
+        self._owner, self._unlogged = (uid, gid), tuple(f"{directory}/" for directory in unlogged)
         self.known: dict[Question, object] = {}
         self.refusals: dict[Question, str] = {}
         self.slots: dict[int, int] = {}  # by the device of their roots
@@ -78,12 +80,16 @@ class _Files:
             29: lambda *_: b"",
         }
 
-    def _log(self, pid: int, path: str, state: str) -> None:
-        """Adds to the log of the process's slot. The agent's own lookups have none."""
+    def _slot_of(self, pid: int) -> int | None:
+        """The agent's own lookups have none."""
         try:
-            slot = self.slots.get(os.stat(f"/proc/{pid}/root").st_dev)
+            return self.slots.get(os.stat(f"/proc/{pid}/root").st_dev)
         except OSError:
-            return
+            return None
+
+    def _log(self, pid: int, path: str, state: str) -> None:
+        is_wanted = state.startswith("!") or not f"{path}/".startswith(self._unlogged)
+        slot = self._slot_of(pid) if is_wanted else None
         if slot is not None:
             with open(f"{slot}/log", "ab", buffering=0) as log:
                 logged = self._logged[slot] = self._logged.get(slot, set()) if log.tell() else set()
@@ -94,6 +100,8 @@ class _Files:
     def _answer[T](self, kind: str, path: str, pid: int, _: type[T]) -> T:
         if (question := (kind, path)) in self.refusals:
             self._log(pid, path, self.refusals[question])
+            if self.refusals[question].startswith(_ENDS_ITEM) and (slot := self._slot_of(pid)) is not None:
+                raise _Unknown((STOP, str(slot)))
             raise _failure(errno.EACCES)
         if question not in self.known:
             raise _Unknown(question)
@@ -102,7 +110,7 @@ class _Files:
     def _attributes(self, node: int) -> bytes:
         mode, size, mtime_ns, _ = self._nodes[node][1]
         seconds, rest = divmod(mtime_ns, 10**9)
-        return _ATTRIBUTES.pack(node, size, -(-size // 512), *[seconds] * 3, *[rest] * 3, mode, 1, *self._owner)
+        return _ATTRIBUTES.pack(node, size, -(-size // 4096) * 8, *[seconds] * 3, *[rest] * 3, mode, 1, *self._owner)
 
     def _look_up(self, parent: int, pid: int, body: bytes) -> bytes:
         """The kernel keeps only directories, so that each item's test for a file is logged."""
@@ -216,6 +224,7 @@ class _Server:
             for request in [waiting for waiting in requests if _is_killed(_REQUEST.unpack_from(waiting)[6])]:
                 requests.remove(request)
                 self._reply(_REQUEST.unpack_from(request)[2], errno.EINTR)
+        self._waiting = {question: requests for question, requests in self._waiting.items() if requests}
 
     def _reply(self, unique: int, error: int, data: bytes = b"") -> None:
         try:
@@ -280,7 +289,7 @@ def main() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, resource.getrlimit(resource.RLIMIT_NOFILE)[1:] * 2)
     for descriptor in (0, 1, 2):  # the agent waits for their end
         os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
-    _Server(device, listener, _Files(*map(int, sys.argv[1:]))).run()
+    _Server(device, listener, _Files(int(sys.argv[1]), int(sys.argv[2]), sys.argv[3:])).run()
 
 
 if __name__ == "__main__":

@@ -152,7 +152,10 @@ class Tree:
 
     def take(self, use: Use, work: int) -> None:
         """Moves what the item has written to `work`, and puts stand-ins for what the project has there."""
-        new_directories = []
+        new_directories, times_ns = (
+            [],
+            {path: status.st_mtime_ns for path in use.written if (status := self._status(path))},
+        )
         for path in use.written:
             with self._beside(path) as (directory, name):
                 if not stat.S_ISDIR(os.stat(name, dir_fd=directory, follow_symlinks=False).st_mode):
@@ -162,6 +165,8 @@ class Tree:
             with self._mirrored(path, work):
                 new_directories += [] if stat.S_ISDIR(self.entries.get(path, _FILE).mode) else [path]
         for path in reversed(new_directories):
+            with entered(work, *path.split("/")[1:]) as mirrored:
+                os.utime(mirrored, ns=(UNREAD_NS, times_ns[path]))
             with self._beside(path) as (directory, name):
                 remove(directory, name)
         touched = {*use.written, *use.deleted}
