@@ -107,7 +107,7 @@ while :; do
     echo $! $CLOUDLESS_SLOT >"$item/pid"
   elif [ "$verb" = stop ] && [ ! -s "$item/status" ]; then
     if read -r pid _ <"$item/pid"; then (end_processes "$pid"); fi 2>/dev/null
-    echo 137 >"$item/status"
+    echo 137 2>/dev/null >"$item/status"
     echo "$item" >&4
   fi
   jobs >/dev/null

@@ -138,14 +138,17 @@ def test_a_file_that_an_item_writes_to_tmp_comes_back_or_the_item_is_not_done(po
     made.unlink()
 
 
-def test_a_script_that_goes_on_without_a_program_of_this_machine_is_not_done(pool):
+def test_a_script_gets_the_users_own_program_and_is_not_done_without_it(pool):
     Path("bin").mkdir()
-    Path("bin/our-own-tool").touch(0o755)
+    Path("bin/our-own-tool").write_text("#!/bin/sh\necho own")
+    Path("bin/our-own-tool").chmod(0o755)
     Path("job.sh").write_text("our-own-tool $1 2>/dev/null | wc -c >$1.id")
     Path("a").touch()
     path = {"PATH": f"{os.environ['PATH']}:{Path.cwd()}/bin"}
-    _, said = pool.map("a", "--merge", "--", "sh", "job.sh", status=1, env=path)
+    _, said = pool.map("a", "--merge", "--with", "none", "--", "sh", "job.sh", status=1, env=path)
     assert ("it needs the program our-own-tool" in said, Path("a.id").exists()) == (True, False)
+    pool.map("a", "--merge", "--", "sh", "job.sh", env=path)
+    assert Path("a.id").read_text() == "4\n"
 
 
 def test_items_may_write_the_same_file_but_not_append_the_same_line(pool):

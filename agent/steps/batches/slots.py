@@ -6,6 +6,7 @@ import os
 from collections import defaultdict
 from collections.abc import Callable, Collection, Coroutine, Sequence
 from dataclasses import dataclass
+from typing import Final
 
 import structlog
 
@@ -20,6 +21,8 @@ from cloudless.errors import InvalidArgument
 
 log = structlog.get_logger(__name__)
 
+_DEALT_WITH: Final = ".stopped"
+
 
 @dataclass(slots=True)
 class _Started:
@@ -28,6 +31,7 @@ class _Started:
     given: Collection[str] = ()
     is_stopped: bool = False
     has_ended: bool = False
+    is_interrupted: bool = False  # and the loop has not yet dealt with that
 
 
 def _view_of(task: Task, slot: int) -> int:
@@ -128,9 +132,12 @@ class Slots:
                 self._send(f"stop {name_of(task)}\n")
 
     def interrupt(self, slot: int) -> None:
-        """Ends the item in a slot, which may then start again."""
-        for name in (name for name, started in self._started.items() if started.slot == slot):
-            self._send(f"stop {name}\n")
+        """Ends the item in a slot, which may then start again. If it ends by itself meanwhile, the loop reports it
+        twice, so only the answer to a second line counts, which names no item."""
+        for name, started in self._started.items():
+            if started.slot == slot and not (started.has_ended or started.is_interrupted):
+                started.is_interrupted = True
+                self._send(f"stop {name}\nstop {name}{_DEALT_WITH}\n")
 
     def _send(self, line: str = "") -> None:
         """Writes a line to the shell loop's pipe, and buffers what does not fit, as while the loop is frozen."""
@@ -148,10 +155,11 @@ class Slots:
             self._unread += os.read(self._done, 65536)
         *names, rest = self._unread.split(b"\n")
         self._unread = rest[:256]
-        for name in names:
-            if (started := self._started.get(os.fsdecode(name))) is None or started.has_ended:
+        for name in map(os.fsdecode, names):
+            started = self._started.get(name.removesuffix(_DEALT_WITH))
+            if started is None or started.has_ended or started.is_interrupted != name.endswith(_DEALT_WITH):
                 continue
-            started.has_ended = True
+            started.has_ended, started.is_interrupted = True, False
             is_busy = self._turns[started.slot].locked()
             if not started.slot or (not is_busy and self._views.is_untouched(started.slot)):
                 self._end(started)

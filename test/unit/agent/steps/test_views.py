@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.batches.views import watch
 from cloudless.api.v1 import batch_pb2 as pb
 from cloudless.archive.tarstream import END, Entry, Kind, header, padding
@@ -189,6 +190,17 @@ async def test_an_item_waits_for_its_client_unless_that_has_left_the_answer(node
         await eventually(lambda: list(node.path.glob("i*/pid")) and len(node.results) == 2)
         node.is_client_away = False
         assert (await outcome(node))[1] == {"stdout": ".env"}
+
+
+@only_stand_ins
+async def test_an_item_that_ends_while_it_is_stopped_for_a_file_starts_again(node, monkeypatch):
+    """The loop's `cat` is slow, as under proot, and the item ends before the loop has found its processes."""
+    node.kill_shell()
+    slow = "\ncat() { touch cache/go; until [ -s $item/status ]; do sleep 0.05; done; sleep 0.5; }\n"
+    monkeypatch.setattr(batch_shell, "_LOOP", slow + batch_shell._LOOP.replace('kill -STOP "$1" || return', ""))
+    node.start_shell()
+    result, found = await run(node, f"cat table >$TMPDIR/read; {WAIT}; cat table")
+    assert (result.outcome, found) == (pb.ITEM_OUTCOME_SUCCEEDED, {"stdout": "table"})
 
 
 @only_mounted
