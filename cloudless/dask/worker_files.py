@@ -35,8 +35,11 @@ class FileWorker(distributed.Worker):
         self._shared: dict[str, tuple[int, ...]] = {}  # the stamps of paths that were sent or fetched
         self._is_behind, self._has_stand_ins = True, has_stand_ins
         self._events: set[tuple[int, int, str]] = set()
-        if has_stand_ins:
-            self._watch(os.path.relpath(directory, root) for directory, _, _ in os.walk(root))
+        self._given: dict[str, tuple[int, ...]] = {}  # the node writes a stand-in's content, which is no change
+        for directory, _, names in os.walk(root) if has_stand_ins else ():
+            self._watch([os.path.relpath(directory, root)])
+            paths = (os.path.join(directory, name) for name in names)
+            self._given |= {os.path.relpath(path, root): pieces.stamp_of(path)[:2] for path in paths}
         self.stream_handlers["files-changed"] = lambda: setattr(self, "_is_behind", True)
         self.handlers["fetch_files"] = self._fetch
 
@@ -128,6 +131,7 @@ class FileWorker(distributed.Worker):
                     elif entry.name != pieces.BYTECODE:
                         directories.append(os.path.join(path, entry.name))
         stamps = {path: pieces.stamp_of(os.path.join(self._root, path)) for path in found}
+        stamps = {path: stamp for path, stamp in stamps.items() if stamp[:2] != self._given.pop(path, None)}
         changed = [path for path, stamp in stamps.items() if self._shared.get(path) != stamp]
         self._shared |= stamps
         return changed

@@ -176,7 +176,7 @@ def program(pool, wheels, tmp_path, monkeypatch):
 
 def told(process):
     line = process.stdout.readline()
-    assert line, "the program has ended"
+    assert line, process.stderr.read()[-3000:] if process.stderr else "the program has ended"
     return json.loads(line)
 
 

@@ -81,6 +81,13 @@ async def test_a_task_that_opens_a_stand_in_fails(tmp_path):
             await it.shell("a", "wc -l old")
 
 
+async def test_a_content_that_the_node_supplies_is_no_change(tmp_path):
+    async with cluster(tmp_path) as it:
+        before = (it.root / "old").stat().st_ino
+        await it.shell("a", f"rm old; cp -p {it.root}/old old")
+        assert (it.root / "old").stat().st_ino == before
+
+
 def fetched(files, worker):
     _, modules = files.begin(worker)
     paths = [os.fsdecode(piece[0]) for batch in iter(lambda: files.get(worker), []) for piece in batch]
