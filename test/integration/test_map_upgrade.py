@@ -48,7 +48,7 @@ def test_items_that_run_across_an_upgrade_have_their_results(tmp_path, monkeypat
         (started.parents[1] / "go").touch()
         until(lambda: "Succeeded" in fabric.ctl("get", "runs").stdout, timeout_s=120)
         assert "2 of 2 items done" in run(new, "a", "b", "--detach", *command)
-        assert "1 of 1 items done" in run(old, "c", *command)
+        assert "1 of 1 item done" in run(old, "c", *command)
     copies = {str(each): each.read_text() for each in Path().glob("**/*.copy")}
     assert copies == {f"{name}.copy" if merges else f"out/{name}/{name}.copy": f"{name}!" for name in "abc"}
     assert [name for name in "abc" if Path(name).exists()] == ([] if merges else list("abc"))
