@@ -149,7 +149,7 @@ def lay_out(received: Received, directory: Path) -> Staged:
     """Moves a result into a new directory, which always gets `stdout`. A path outside the item's working directory
     loses its leading `..`, and no link is made. Raises FileExistsError and NotADirectoryError if paths collide."""
     directory.mkdir()
-    links = []
+    links, files = [], []
     for written in received.written:
         path = directory.joinpath(*(part for part in written.parts if part != ".."))
         if written.entry.kind is tarstream.Kind.DIRECTORY:
@@ -162,13 +162,16 @@ def lay_out(received: Received, directory: Path) -> Staged:
             path.parent.mkdir(parents=True, exist_ok=True)
             set_date(written)
             shutil.move(written.content, path)
+            files.append(path.relative_to(directory).as_posix())
     warnings = [f"links are not copied: {', '.join(links[:5])}"] if links else []
     for name in dict.fromkeys((batches.STDOUT, *received.streams)):
-        if (own := _set_aside(directory / name)) is not None:
+        path = directory / name
+        if received.written and (own := _set_aside(path)) is not None:
             warnings.append(f"its file {name} is stored as {own.name}")
+            files = [own.name + file[len(name) :] if file.partition("/")[0] == name else file for file in files]
         if name in received.streams:
-            shutil.move(received.streams[name], directory / name)
+            shutil.move(received.streams[name], path)
         else:
-            (directory / name).touch()
-    files = (Path(at, name).relative_to(directory).as_posix() for at, _, names in os.walk(directory) for name in names)
+            path.touch()
+        files.append(name)
     return Staged(directory, tuple(files), tuple(warnings))

@@ -26,7 +26,8 @@ _REQUEST, _REPLY = struct.Struct("=IIQQIII4x"), struct.Struct("=IiQ")
 _ATTRIBUTES, _DIRECTORY_ENTRY = struct.Struct("=QQQqqqIIIIIII12x"), struct.Struct("=QQII")
 _INIT, _DESTROY, _INTERRUPT, _FORGETS = 26, 38, 36, (2, 42)
 _READ_PAGES = 256
-_FEATURES = 1 | 1 << 18 | 1 << 22  # reads ahead, looks up several names of a directory at once, reads large pieces
+# It reads ahead, looks up several names of a directory at once, reads large pieces, and keeps the targets of links.
+_FEATURES = 1 | 1 << 18 | 1 << 22 | 1 << 23
 _KEEP_CACHE = 2
 _FOREVER_S = 2**31
 _NO_INODE = 0xFFFF_FFFF
@@ -87,9 +88,11 @@ class _Files:
         except OSError:
             return None
 
+    def _is_logged(self, path: str) -> bool:
+        return not f"{path}/".startswith(self._unlogged)
+
     def _log(self, pid: int, path: str, state: str) -> None:
-        is_wanted = state.startswith("!") or not f"{path}/".startswith(self._unlogged)
-        slot = self._slot_of(pid) if is_wanted else None
+        slot = self._slot_of(pid) if state.startswith("!") or self._is_logged(path) else None
         if slot is not None:
             with open(f"{slot}/log", "ab", buffering=0) as log:
                 logged = self._logged[slot] = self._logged.get(slot, set()) if log.tell() else set()
@@ -108,17 +111,20 @@ class _Files:
         return self.known[question]  # type: ignore[return-value]
 
     def _attributes(self, node: int) -> bytes:
-        mode, size, mtime_ns, _ = self._nodes[node][1]
+        mode, size, mtime_ns, target = self._nodes[node][1]
+        size = len(os.fsencode(target)) or size  # the kernel cuts a link's target there
         seconds, rest = divmod(mtime_ns, 10**9)
         return _ATTRIBUTES.pack(node, size, -(-size // 4096) * 8, *[seconds] * 3, *[rest] * 3, mode, 1, *self._owner)
 
     def _look_up(self, parent: int, pid: int, body: bytes) -> bytes:
-        """The kernel keeps only directories, so that each item's test for a file is logged."""
+        """The kernel keeps only directories and what is not logged, so that each item's test for a file is."""
         directory, name = self._nodes[parent][0], os.fsdecode(body[:-1])
         path, listing = os.path.join(directory, name), self.known.get(("listing", directory))
         entry = listing.get(name) if isinstance(listing, dict) else None
         if entry is None or entry[1] < 0:
             entry = self._answer("entry", path, pid, tuple)
+        if not entry and not self._is_logged(path):
+            return struct.pack("=QQQ", 0, 0, _FOREVER_S).ljust(40 + _ATTRIBUTES.size, b"\0")
         if not entry:
             self._log(pid, path, "")
             raise _failure(errno.ENOENT)
@@ -126,7 +132,8 @@ class _Files:
             self._log(pid, path, f"{entry[1]}:{entry[2]}")
         if (node := self._numbers.setdefault(path, len(self._nodes))) == len(self._nodes):
             self._nodes.append((path, entry))
-        return struct.pack("=QQQQ8x", node, 0, _FOREVER_S * is_directory, _FOREVER_S) + self._attributes(node)
+        is_kept = is_directory or not self._is_logged(path)
+        return struct.pack("=QQQQ8x", node, 0, _FOREVER_S * is_kept, _FOREVER_S) + self._attributes(node)
 
     def _open(self, node: int, pid: int, body: bytes) -> bytes:
         # An overlay reads with O_NOATIME. Without that, it only wants the attributes of a file that is replaced.

@@ -83,6 +83,7 @@ def test_a_locale_that_the_node_cannot_make_is_still_unicode(item):
 def test_variables_arrive_unchanged_unless_the_item_has_them_or_they_describe_the_users_machine(item):
     odd = 'it\'s "$(false)" 100%s\\n\n\udcff' + "x" * 40_000
     local = {"VIRTUAL_ENV": "/v", "LD_PRELOAD": "a.so", "https_proxy": "http://127.0.0.1:3128", "SSH_AUTH_SOCK": "/s"}
+    local["PYTHONDONTWRITEBYTECODE"] = "1"  # each item would compile its packages again
     exported = {"ODD": odd, "EMPTY": "", "REGION": "eu", "http_proxy": "http://proxy:1", "no-name": "1", **local}
     listed = item("env -0", exported, has={"REGION": "us"}).decode(errors="surrogateescape")
     seen = dict(entry.split("=", 1) for entry in listed.split("\0") if entry)
