@@ -163,6 +163,7 @@ def write_archive(program: Program, path: Path, architecture: str) -> None:
             # Python finds its library beside itself. These variables would mislead another Python, or a virtual one.
             environment = [entry for entry in _CONFIG["Env"] if not entry.startswith(("PYTHONHOME=", "PYTHONPATH="))]
             environment += ["PATH=/bin", "HOME=/tmp", "PYTHONTZPATH=/share/zoneinfo"]
+            environment.append("OPENSSL_CONF=/dev/null")  # its own path may lead into the user's files
             settings = {**_CONFIG, "Env": environment, "Cmd": ["python3"]}
         config = {"architecture": architecture, "os": "linux", "config": settings, "rootfs": rootfs}
         manifest = [{"Config": "config.json", "RepoTags": [program.image], "Layers": ["layer.tar"]}]

@@ -136,6 +136,7 @@ def run(
             activity=lambda text: observer.activity(summary, text),
             note=observer.note,
             supply=supply,
+            pythons=[call for call in calls.of_command(command) if call.is_python],
         )
         numbers = {item.name: item.number for item in items}
         merger = None if merged is None else Merger(merged, project, sent.named, options.existing, numbers)

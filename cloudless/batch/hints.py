@@ -24,7 +24,8 @@ _BY_CODE: Final = {
     merge.UNSEEN: "move your file away, or show it to items with --include",
     merge.OUTSIDE: "if the command may write there, name the directory with --include",
     batch_files.FILE_NOT_SENT: "--exclude hides a file from items, and `cloudlessctl node own` makes a node your own",
-    batches.SYSTEM_MISSING: "--include PATH sends your system ahead, and --exclude PATH runs items without that file",
+    batches.SYSTEM_MISSING: "your own Linux machines with containers can show that file, if --include names it; "
+    "`--with none` runs items without your system",
     batch_files.NO_TRUE_VIEW: "a node with containers shows items all your files at their own paths",
 }
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 
 from cloudless.api import rpc
 from cloudless.api.v1 import secret_pb2
@@ -11,9 +11,11 @@ from cloudless.batch import definition, own_nodes, runs, world
 from cloudless.batch.core import batch_names
 from cloudless.batch.core.artifacts import SHARED_GROUP
 from cloudless.batch.core.facts import FOR_ALL, Facts
+from cloudless.batch.files import layout
 from cloudless.batch.model import MapOptions
 from cloudless.batch.remote import Remote
 from cloudless.batch.software import packages, wishes
+from cloudless.batch.software.calls import Call
 from cloudless.batch.transfer.supply import Supply
 from cloudless.core import batch_variables
 from cloudless.core.replacing import replace
@@ -24,7 +26,7 @@ from cloudless.errors import FailedPrecondition, InvalidArgument, PermissionDeni
 
 class Submitter:
     """Defines a batch's workflow, and uploads what all items get. `files` returns the facts with which nodes
-    begin. `activity` and `note` are as in `Observer`."""
+    begin. `activity` and `note` are as in `Observer`. `pythons` are the command's calls of Python."""
 
     def __init__(
         self,
@@ -38,11 +40,12 @@ class Submitter:
         activity: Callable[[str], None],
         note: Callable[[str], None],
         supply: Supply,
+        pythons: Sequence[Call] = (),
     ) -> None:
         self._remote, self._each, self._files = remote, each, files
         self._requirements, self._options = requirements, options
         self._bucket, self._activity, self._note = bucket, activity, note
-        self._supply = supply
+        self._supply, self._pythons = supply, pythons
         self._prepared: tuple[BatchCommand, bytes] | None = None
         self._granted: set[str] = set()
         self._uses_system = False
@@ -116,12 +119,14 @@ class Submitter:
         )
 
         store = lambda content: str(self._supply.add(SHARED_GROUP, content))  # noqa: E731
-        built = environments.Environments(self._options, store=store, note=self._note)
+        built = environments.Environments(self._options, store=store, note=self._note, pythons=self._pythons)
         nodes = own_nodes.selected(self._remote, self._options.node_selector)
         platforms = targets.targets_of(map(hosts.features_of, nodes), self._options)
         built.build(requirements, platforms, hosts.among(nodes, self._options))
         self._granted, self._uses_system = built.granted, built.uses_system
-        self._supply.answers.project.show_system(built.uses_system)
+        python = self._pythons[0].words[0] if self._pythons else ""
+        variables = world.of_installations(self._options, python=python if built.uses_own_python else None)
+        self._supply.answers.project.show_system(layout.own_system(variables) if built.uses_system else None)
         return replace(
             each, packages=built.packages, programs=built.programs, env={**requirements.variables, **each.env}
         )

@@ -34,10 +34,19 @@ _OF_THIS_MACHINE: Final = re.compile(
     |PYTHON(HOME|USERBASE|DONTWRITEBYTECODE|PYCACHEPREFIX)
     |(JAVA|R|GEM|CUDA|MAGICK|HF|TORCH)_HOME|R_LIBS.*|GEM_PATH|GOROOT|PREFIX|(MAN|INFO|LOC|NLS|GCONV_)PATH|TZDIR
     |(CUDA|NVIDIA|ROCR|HIP)_VISIBLE_DEVICES|SSL_CERT_(FILE|DIR)|(REQUESTS|CURL)_CA_BUNDLE|PYTHONTZPATH
+    |NODE_EXTRA_CA_CERTS|OPENSSL_CONF
     |(GDAL|PROJ)_(DATA|LIB|DRIVER_PATH)|GSETTINGS_.*|XML_CATALOG_FILES
     |(LOCAL)?APPDATA|COMSPEC|PATHEXT|SYSTEM(ROOT|DRIVE)|WINDIR|PROGRAM(DATA|FILES|W6432)|USERPROFILE|OS""",
     re.VERBOSE,
 )
+# These name directories, and hold again where items have the user's system.
+_OF_INSTALLATIONS: Final = re.compile(
+    r"""(JAVA|R|GEM|CUDA|MAGICK|XDG_CONFIG|XDG_DATA)_HOME|R_LIBS.*|GEM_PATH|GOROOT|LD_LIBRARY_PATH|LOCPATH|CONDA_PREFIX
+    |VIRTUAL_ENV|PYTHONUSERBASE|(PYENV|RBENV)_(ROOT|VERSION)|(NVM|ASDF)_DIR|(GDAL|PROJ)_(DATA|LIB|DRIVER_PATH)
+    |SSL_CERT_(FILE|DIR)|(REQUESTS|CURL)_CA_BUNDLE|NODE_EXTRA_CA_CERTS|OPENSSL_CONF|XML_CATALOG_FILES""",
+    re.VERBOSE,
+)
+_PYTHON_OF_IMAGE: Final = "/python/bin"
 # Python and the shell's tools, which every item has, change their output for these.
 _OF_TOOLS: Final = """
     PYTHONHASHSEED PYTHONIOENCODING PYTHONOPTIMIZE PYTHONUTF8 SOURCE_DATE_EPOCH POSIXLY_CORRECT TIME_STYLE QUOTING_STYLE
@@ -78,6 +87,18 @@ def variables(options: MapOptions) -> dict[str, str]:
         and not (name in options.env or name == "TZ" or _is_setting(name))
         and not (_OF_THIS_MACHINE.fullmatch(name) or _LOCAL_PROXY.fullmatch(f"{name}={value}"))
     }
+
+
+def of_installations(options: MapOptions, *, python: str | None) -> dict[str, str]:
+    """Returns the variables with which the user's own programs find their parts. `python` is how the command calls
+    Python, or None if that has to be the node's."""
+    found = {name: value for name, value in os.environ.items() if _OF_INSTALLATIONS.fullmatch(name)}
+    # Nodes get only the name of a Python that the command calls by its path.
+    first = (
+        [_PYTHON_OF_IMAGE] if python is None else [os.path.abspath(os.path.dirname(python))] if "/" in python else []
+    )
+    found["PATH"] = ":".join([*first, *os.get_exec_path(), _PYTHON_OF_IMAGE])
+    return {name: value for name, value in found.items() if name not in options.env}
 
 
 def withheld_names(options: MapOptions) -> frozenset[str]:

@@ -110,3 +110,14 @@ def test_a_detached_item_runs_again_if_a_file_that_it_read_has_changed(pool, tmp
     (project / "conf").write_text("new")
     pool.map(*arguments, stdin="a\nb\n", cwd=project)
     assert [(project / f"{name}.out").read_text() for name in "ab"] == ["new", "new"]
+
+
+def test_a_deleted_result_is_made_again_also_after_it_has_replaced_another(pool, tmp_path):
+    (project := tmp_path / "project").mkdir()
+    arguments = "a", "--merge", "--overwrite", *RUNTIMES["containerd"], "--", "cp {} copy"
+    for content in ("first", "second"):
+        (project / "a").write_text(content)
+        pool.map(*arguments, cwd=project)
+    (project / "copy").unlink()
+    pool.map(*arguments, cwd=project)
+    assert (project / "copy").read_text() == "second"

@@ -48,13 +48,14 @@ def test_a_program_comes_unasked_and_an_unknown_one_leaves_no_batch(pool):
 def test_items_run_the_users_own_programs_with_their_libraries_and_settings(pool, node):
     """conda-forge's copy here has no Perl, which loads modules and shared objects from /usr and reads /etc."""
     Path("job.py").write_text(
-        "import socket, sqlite3, subprocess, sys\n"
+        "import socket, sqlite3, ssl, subprocess, sys, xml.parsers.expat\n"
         "socket.gethostbyname('localhost')\n"
         "subprocess.run(['perl', '-MPOSIX', '-e', 'print $^V, floor(2.5), -s \"/etc/os-release\"'], check=True)\n"
+        "print(sys.prefix)\n"
         "open(sys.argv[1] + '.done', 'w').close()\n"
     )
     local = subprocess.run([sys.executable, "job.py", "local"], capture_output=True, text=True, check=True).stdout
-    arguments = ("--merge", "-l", f"node={node}", "--", "python", "job.py", "{}")
+    arguments = ("--merge", "-l", f"node={node}", "--", sys.executable, "job.py", "{}")
     assert pool.map(*arguments, stdin="a\nb\nc\n")[0] == 3 * local
     assert sorted(os.listdir()) == ["a.done", "a.wav", "b.done", "c.done", "job.py", "local.done"]
 

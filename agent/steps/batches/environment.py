@@ -19,7 +19,6 @@ from cloudless.agent.steps.shared_files import entered, filling, regular, remove
 from cloudless.archive import tarstream
 from cloudless.batch.core import relocation
 from cloudless.batch.core.artifacts import Span
-from cloudless.batch.core.facts import System
 from cloudless.core import batch_variables
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import InvalidArgument
@@ -37,8 +36,6 @@ _FONT_CACHE: Final = "./var/cache/fontconfig"
 
 # The loader of the built-in image finds its libraries without this variable, which would override those of programs.
 _LEAVE_IMAGE: Final = 'if [ "$LD_LIBRARY_PATH" = /python/shared ]; then unset LD_LIBRARY_PATH; fi'
-# Only Python stays the image's, because the packages are built for it.
-_ENTER_SYSTEM: Final = 'export PATH=/python/bin:"$PATH"; unset LD_LIBRARY_PATH SSL_CERT_FILE'
 # The name of the zone stays in TZ for programs with their own rules, such as Node.js. musl ignores TZDIR.
 _USE_ZONE: Final = """\
 unset %(rules)s
@@ -205,17 +202,13 @@ class Environment:
                     _write(top, _LISTING, _listing(top), mode=0o444)
                     self._kept[0].keep_tree(self._kept[1], key, root, name, size_bytes=size_bytes)
 
-    def shell_lines(self, system: System | None = None) -> list[str]:
+    def shell_lines(self, *, has_users_system: bool = False) -> list[str]:
         """Returns the lines with which an item's script enters the environment, after the user's variables are set."""
         root = f'"${batch_shell.DIRECTORY_VARIABLE}"'
-        lines = []
-        if self._own_python:
-            lines.append(f'export PATH={root}/bin:"$PATH"')
-        elif system is not None:
-            lines.append(_ENTER_SYSTEM)
+        lines = [f'export PATH={root}/bin:"$PATH"'] if self._own_python else []
         if batch_variables.ZONE in self._each.env:
             lines.append(_USE_ZONE % {"zones": f"{root}/{_WORLD}/zoneinfo", "rules": batch_variables.ZONE})
-        if locales.named_in(self._each.env) and system is None:
+        if locales.named_in(self._each.env) and not has_users_system:
             lines.append(f"export LOCPATH={root}/{_WORLD}/locales")
         if self._each.programs:
             lines += [f'export CONDA_PREFIX={root}/{PROGRAMS} PATH={root}/{PROGRAMS}/bin:"$PATH"', _LEAVE_IMAGE]

@@ -112,7 +112,7 @@ class Packing:
 
     def _is_noted(self, path: str, state: str) -> bool:
         """Returns False for what programs merely probe for, outside the user's work."""
-        is_read = state != facts.ABSENT and ":" not in state
+        is_read = state != facts.ABSENT and ":" not in state and "/__pycache__" not in path
         return self._is_returned(path) or (is_read and not self._is_of_system(path))
 
     def _is_of_system(self, path: str) -> bool:

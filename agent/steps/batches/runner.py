@@ -135,7 +135,7 @@ class ShellRunner:
         shared = {path for path in shared if not is_below(path, LOCALES)}
         views = self._views = await self._open_views(layout, shared)
         self._works = self._resources.enter_context(opened(views.directory, os.O_RDONLY | os.O_DIRECTORY))
-        lines = self.environment.shell_lines(layout.system)
+        lines = self.environment.shell_lines(has_users_system=layout.system is not None)
         self._scripts = Scripts(each, layout, lines, views=views, shared=shared)
         root = re.compile(re.escape(f"{self.environment.seen_at}/{batch_shell.VIEW}".encode()) + rb"[0-9]+")
         self._packing = Packing(each, layout, self.mask, source.known_entry, None if views.is_mounted else root)

@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
 from cloudless.agent.runtime import batch_shell
@@ -18,6 +18,7 @@ from cloudless.errors import InvalidArgument
 
 CHECKPOINT, STDIN, TMP = "checkpoint", "stdin", "tmp"  # in an item's directory
 _BATCH: Final = f'"${batch_shell.DIRECTORY_VARIABLE}"'
+_OF_IMAGE: Final = ("LD_LIBRARY_PATH", "OPENSSL_CONF", "SSL_CERT_FILE")
 # Android has neither /bin/bash nor /usr/bin/env, so a script's interpreter is looked up by its name.
 _EXEC_WITH_INTERPRETER_FROM_PATH: Final = """\
 with_interpreter() { [ -e "$1" ] || { cloudless_name=${1##*/}; shift; exec "$cloudless_name" "$@"; }; }
@@ -44,10 +45,10 @@ class Scripts:
         self._layout, self._entering, self._is_mounted = layout, entering, views.is_mounted
         self._models = layout.models if views.has_models and each.home else {}
         self._root = "" if views.is_mounted else f'{_BATCH}/{batch_shell.VIEW}"$CLOUDLESS_SLOT"'
-        if layout.system is not None:
-            self._entering = [self._search_line(layout.system.path), *entering]
         self._each = replace(each, command=tuple(self._moved(word, shared) for word in each.command))
         self._invoker = Invoker(self._each)
+        if layout.system is not None:
+            self._entering = [*self._system_lines(layout.system.variables), *entering]
         # An image may have directories of the same names as the user's.
         users = layout.places if each.home or not layout.places else (layout.home, "/tmp")  # noqa: S108
         places = "|".join(map(re.escape, (*users, *layout.required)))
@@ -62,13 +63,15 @@ class Scripts:
         text = text.replace("'", "'\\''").replace(SLOT, "'\"$CLOUDLESS_SLOT\"'")
         return "'" + text.replace(VIEW_ROOT, f"'{self._root}'/") + "'"
 
-    def _search_line(self, search_path: str) -> str:
-        """Returns the line that sets the user's PATH, whose directories with their own files are in the view."""
-        words = []
-        for path in search_path.split(":"):
-            is_in_view = any(facts.is_below(path, place) for place in self._layout.places)
-            words.append((self._root if is_in_view else "") + self._quoted(path))
-        return f"export PATH={':'.join(words)}"
+    def _system_lines(self, variables: Mapping[str, str]) -> Iterator[str]:
+        """Yields the lines that set the variables of the user's programs, whose paths may lead into the view."""
+        yield from (f"unset {name}" for name in _OF_IMAGE if name not in self._each.env)
+        for name, value in variables.items():
+            words = []
+            for path in value.split(":"):
+                is_in_view = any(facts.is_below(path, place) for place in self._layout.places)
+                words.append((self._root if is_in_view else "") + self._quoted(path))
+            yield f"export {self._quoted(name)}={':'.join(words)}"
 
     def of(self, task: Task, given: Collection[str]) -> str:
         """Raises InvalidArgument, also for an absolute path that the view lacks."""

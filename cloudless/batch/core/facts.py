@@ -75,14 +75,14 @@ class Refusal(NamedTuple):
 
 
 class System(msgspec.Struct):
-    """Describes the directories with the user's programs, and the links in the root that lead there. `path` is their
-    PATH. A node whose `system_identity` is `identity` has those directories itself."""
+    """Describes the directories with the user's programs, and the links in the root that lead there. They need
+    `variables`. A node whose `system_identity` is `identity` has those directories itself."""
 
     directories: list[str]
     links: dict[str, str]
     machine: str
     identity: str
-    path: str
+    variables: dict[str, str]
 
 
 class Layout(msgspec.Struct):

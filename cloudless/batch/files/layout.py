@@ -86,14 +86,14 @@ def layout_of(input_directories: Iterable[str], *, has_image: bool) -> Layout:
     return found
 
 
-def own_system() -> System:
+def own_system(variables: dict[str, str]) -> System:
     found = list(filter(os.path.isdir, _WITH_PROGRAMS.split()))
     return System(
         directories=[path for path in found if not os.path.islink(path)],
         links={path[1:]: os.readlink(path) for path in found if os.path.islink(path) and "/" not in path[1:]},
         machine=platform.machine(),
         identity=system_identity(),
-        path=os.pathsep.join(os.get_exec_path()),
+        variables=variables,
     )
 
 

@@ -18,10 +18,10 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from cloudless.batch.core import facts
-from cloudless.batch.core.facts import Entry, Layout, Way, is_below
+from cloudless.batch.core.facts import Entry, Layout, System, Way, is_below
 from cloudless.batch.files import paths
 from cloudless.batch.files.contents import Catalogue, Content, Extent
-from cloudless.batch.files.layout import DESCRIBING, own_system
+from cloudless.batch.files.layout import DESCRIBING
 from cloudless.host import portable
 
 _LINKS_MAX: Final = 40
@@ -48,17 +48,17 @@ class Project:
         self._preserved: dict[str, dict[str, _Preserved]] = defaultdict(dict)  # by directory and name
         self._contents: dict[str, tuple[Entry, Content]] = {}
         self._hashing: dict[str, threading.Lock] = {}
-        self.show_system(False)
+        self.show_system(None)
 
-    def show_system(self, is_shown: bool) -> None:
+    def show_system(self, system: System | None) -> None:
         """Decides whether views have this machine's programs, with their libraries and settings."""
         layout = self.layout
-        layout.system = own_system() if is_shown else None
-        places = (*layout.places, *layout.required, *(layout.system.directories if layout.system else ()))
+        layout.system = system
+        places = (*layout.places, *layout.required, *(system.directories if system else ()))
         self._places = tuple(f"{place.rstrip('/')}/" for place in places)
         targets = {name: f"etc/{name}" for name in _OF_NETWORK} | {"passwd": "passwd", "group": "group"}
         links = {name: Entry(stat.S_IFLNK | 0o777, target=facts.OF_NODE + target) for name, target in targets.items()}
-        self._made_up["/etc"] = links if is_shown else {}
+        self._made_up["/etc"] = links if system else {}
 
     def add(self, path: str, local: str) -> None:
         """Shows a file at another path, whose directories need not exist."""

@@ -19,7 +19,7 @@ from cloudless.core.spec import BatchCommand
 
 class Visibility:
     """Says whether items see a path of this machine. They see no `excluded` one, no token for models, no results of
-    batches, and no compiled modules of Python. Nor do they see what `is_hidden_output`."""
+    batches, and no compiled modules of Python but installed ones. Nor do they see what `is_hidden_output`."""
 
     def __init__(self, excluded: Iterable[str | Path]) -> None:
         tops = [
@@ -34,7 +34,7 @@ class Visibility:
     def __call__(self, path: str) -> bool:
         directory, _, name = path.rpartition(os.sep)
         if (
-            directory.endswith("__pycache__")
+            (directory.endswith("__pycache__") and "/lib/python" not in directory)
             or name.startswith(STATE)
             or f"{path}{os.sep}".casefold().startswith(self._excluded)
         ):

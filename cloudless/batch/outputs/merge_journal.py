@@ -201,7 +201,12 @@ class MergeJournal:
             changed = {decoded(path): old for path, (old, new) in line.wrote.items() if new != old}
         if not changed and line.printed:
             return "missing"
-        undone = {path for path, old in changed.items() if self.state_of(path) == old and not self.is_as_written(path)}
+        # A result that has replaced an earlier one is also undone by its deletion.
+        undone = {
+            path
+            for path, old in changed.items()
+            if self.state_of(path) in (old, self.writes[path].original) and not self.is_as_written(path)
+        }
         is_current = self._is_current.get(line.work) and line.source == planned.source
         is_current = is_current and self._has_same_files(line, planned.given)
         is_current = is_current and self.journal.is_as_seen(

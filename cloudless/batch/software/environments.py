@@ -18,7 +18,8 @@ from cloudless.archive import tarstream
 from cloudless.batch.core import artifacts
 from cloudless.batch.files.contents import Content
 from cloudless.batch.model import MapOptions
-from cloudless.batch.software import conda_archive, environment_cache, programs, targets, versions
+from cloudless.batch.software import conda_archive, environment_cache, imported, programs, targets, versions
+from cloudless.batch.software.calls import Call
 from cloudless.batch.software.environment_cache import Entry
 from cloudless.batch.software.hosts import Hosts
 from cloudless.batch.software.packages import NODES_OWN, Requirements
@@ -36,14 +37,21 @@ _MTIME_S: Final = 946_684_800  # of every file, so that equal packages have one 
 class Environments:
     """Builds a batch's environments. `store` takes an archive, and returns its span. `packages` and `programs` have the
     spans by platform; a platform without an entry gets no items, unless none has one. `uses_system`: items run the
-    user's own programs."""
+    user's own programs, and with `uses_own_python` also their Python."""
 
-    def __init__(self, options: MapOptions, *, store: Callable[[Content], str], note: Callable[[str], None]) -> None:
-        self._options, self._store, self._note = options, store, note
+    def __init__(
+        self,
+        options: MapOptions,
+        *,
+        store: Callable[[Content], str],
+        note: Callable[[str], None],
+        pythons: Sequence[Call] = (),
+    ) -> None:
+        self._options, self._store, self._note, self._pythons = options, store, note, pythons
         self.packages: dict[str, str] = {}
         self.programs: dict[str, str] = {}
         self.granted: set[str] = set()  # the wished packages that some platform has got
-        self.uses_system = False
+        self.uses_system = self.uses_own_python = False
         self._without_programs: set[str] = set()
         self._announced: set[tuple[str, Interpreter]] = set()
 
@@ -90,7 +98,7 @@ class Environments:
             return wanted, served
         if wanted.needs_system and not hosts.platforms:
             what = "only this computer, or an own machine of its kind with containers, can show the files of its system"
-            raise FailedPrecondition(what, reason="NoOwnNodes", remedy="--exclude PATH runs items without that file")
+            raise FailedPrecondition(what, reason="NoOwnNodes", remedy=f"--with {NODES_OWN} runs items without them")
         if not hosts.platforms:
             flags = " ".join(f"--with {wish.package}" for wish in needed)
             remedy = f"{flags} takes conda-forge's version, and --with {NODES_OWN} what the nodes have"
@@ -103,6 +111,11 @@ class Environments:
         self.uses_system = True
         self.granted.update(wish.package for wish in wanted.wishes if wish.version)
         lacking = (wish for wish in wanted.wishes if not wish.version and wish.package != "coreutils")
+        # The node's Python may not load with the user's libraries, so it serves only packages that the user lacks.
+        has_list = wanted.origin is not None and not wanted.series
+        if hosts.have_containers and not (wanted.programs or self._options.requirements):
+            self.uses_own_python = not (has_list and imported.of_calls(self._pythons).lacking)
+        wanted = Requirements(None, None) if self.uses_own_python else wanted
         return wanted._replace(wishes=tuple(lacking)), hosts.platforms
 
     def _why_lacking(self, wanted: Requirements, needed: Sequence[Wish], python: Interpreter) -> str:

@@ -220,7 +220,7 @@ class _Server:
             except OSError as error:
                 self._reply(unique, error.errno or errno.EIO)
             except _Unknown as unknown:
-                if (question := unknown.args[0]) not in self._waiting:
+                if (question := unknown.args[0]) not in self._waiting or question[0] == STOP:  # of the slot's next item
                     self._ask(question)
                 self._waiting.setdefault(question, []).append(request)
 

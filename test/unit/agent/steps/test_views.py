@@ -209,6 +209,15 @@ async def test_an_item_that_waits_for_a_file_can_be_stopped(node):
     assert (await run(node, "cat table", timeout_ms=300))[0].code == "Timeout"
 
 
+@only_mounted
+async def test_each_item_ends_where_it_runs_a_program_that_only_the_user_has(node):
+    async with node.agent("/.cloudless/programs/perl; echo went on {}"):
+        for name in "abc":
+            node.offer(name)
+        results = [await outcome(node) for _ in "abc"]
+    assert [(result.code, found) for result, found in results] == [("ProgramMissing", {})] * 3
+
+
 @only_stand_ins
 async def test_an_item_that_may_run_only_once_is_not_started_again(node):
     Path(".git").mkdir()
