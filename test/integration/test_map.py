@@ -194,6 +194,15 @@ def test_a_process_gets_a_file_while_it_waits_and_so_runs_once(pool):
         assert (out, connections_to(server)) == ("late\n", 1)
 
 
+@pytest.mark.parametrize("node", ["server", "laptop"])
+def test_an_item_is_not_done_without_a_server_that_the_user_has_on_localhost(pool, node):
+    command = "-l", f"node={node}", "--", "bash", "-c", 'echo >"/dev/tcp/127.0.0.1/$1"; echo went on', "-"
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        port = str(server.getsockname()[1])
+        assert f"it called localhost:{port}," in pool.map(*command, stdin=port, status=1)[1]
+    assert pool.map(*command, stdin=port)[0] == "went on\n"
+
+
 def connections_to(server):
     server.setblocking(False)
     heard = 0

@@ -61,7 +61,7 @@ class Packing:
             Changes(notes=batch_files.Notes(seen=seen, listed=list(filter(self._is_returned, trace.listed)))),
             list(trace.deleted),
         )
-        changes.notes.is_networked = trace.is_networked
+        changes.notes.is_networked, changes.notes.closed_ports = trace.is_networked, trace.closed_ports
         with entered(place, WORK) as work:
             for path, status in walk(work):
                 if not self._is_returned(path):

@@ -35,6 +35,7 @@ class Notes(msgspec.Struct, omit_defaults=True):
     seen: dict[str, str] = {}  # the state, as in `facts`, of each absolute path that it has read or tested for
     listed: list[str] = []  # absolute paths of directories
     is_networked: bool = False  # it may have opened a connection
+    closed_ports: list[str] = []  # of its localhost, to which it may have tried to connect
     incomplete: list[str] = []  # files with an attribute or a hard link, which does not come back
 
     def encode(self) -> bytes:

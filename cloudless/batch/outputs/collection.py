@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
 import shutil
+import socket
 import stat
 import tempfile
 import time
@@ -38,6 +40,7 @@ NOT_COLLECTED: Final = "NotCollected"
 CHANGED: Final = "FileChanged"
 _LINE_CHARS_MAX: Final = 500
 _COMMIT_S: Final = 0.25  # results that arrive together share a sync of the journal
+_PORTS_MAX: Final = 16
 _WARNINGS_MAX: Final = 20
 HELD: Final = "Held"  # until another item has shown what the command makes of a listing
 _SECOND_RUN: Final = (merge.SAME, merge.LISTED, CHANGED)
@@ -80,6 +83,7 @@ class Collector:
         self.is_in_order = False  # each item runs alone, on the results of those before it
         self._trial = ""  # the key of the item that runs again for all that have listed a directory
         self._first_gists: dict[str, object] = {}  # of the items that run again
+        self._has_server_at = functools.cache(_is_listening)
         self._held: dict[str, Path] = {}  # archives, by key
         self._resources = contextlib.ExitStack()
         self._scratch = Path(self._resources.enter_context(tempfile.TemporaryDirectory(prefix="cloudless-map-")))
@@ -213,8 +217,11 @@ class Collector:
 
     def _check_notes(self, planned: Planned, received: Received) -> None:
         """Warns about what the node noted of an item's files. Raises FailedPrecondition if the item has left a
-        result on its node."""
+        result on its node, or has missed a server of this machine."""
         notes, text = received.notes, planned.shown
+        if port := next(filter(self._has_server_at, notes.closed_ports[:_PORTS_MAX]), ""):
+            what = f"it called localhost:{port}, which is its node and not this computer; use this computer's address"
+            raise FailedPrecondition(what, reason=NOT_COLLECTED)
         if notes.strays:
             what = f"{listed(notes.strays)} changed on its node, where nothing collects files"
             if not received.written and (self._merger or batches.STDOUT not in received.streams):
@@ -338,6 +345,12 @@ class Collector:
         )
         self._summary.failed.append(result)
         self._observer.result(result)
+
+
+def _is_listening(port: str) -> bool:
+    with contextlib.suppress(OSError, ValueError, OverflowError), socket.create_connection(("localhost", int(port)), 1):
+        return True
+    return False
 
 
 def _last_lines(path: Path | None, count: int = LAST_LINES) -> tuple[str, ...]:

@@ -6,7 +6,7 @@ archived   reads the files of a batch that an earlier release has stored
 mounted    views at the user's own paths, in which an open waits for the content
 mounts     the system calls for those
 system     notices that an item there looks for a file of the user's system
-offline    keeps the copies of slow items from the network
+network    tells how items there use the network, and keeps the copies of slow ones from it
 server     the file system behind those, in a process of its own
 stand_ins  views on all other nodes, in which an item starts again once a file that it opened has come
 tree       one such copy of the project

@@ -18,6 +18,7 @@ from cloudless.batch.core.facts import Refusal
 WORK, TRACE = "work", "trace"
 COPIES: Final = 10_000  # is added to the number of a slot for the view in which it runs copies of slow items
 DELETED, LISTED, NETWORKED = "-", "*", "@"  # the last has no path
+CLOSED: Final = "#"  # has a port in place of a path
 _REFUSED: Final = "!"
 _TRACE_BYTES_MAX: Final = 256 * 2**20
 
@@ -67,6 +68,7 @@ class Trace:
     listed: list[str] = field(default_factory=list)
     refusals: list[Refusal] = field(default_factory=list)
     is_networked: bool = False  # it, or another item of its replica, has opened a connection
+    closed_ports: list[str] = field(default_factory=list)  # of localhost, to which one of them has tried to connect
 
 
 def write_trace(place: int, states: Iterable[tuple[str, str]]) -> None:
@@ -86,6 +88,8 @@ def trace_of(directory: int, item: str) -> Trace | None:
             trace.deleted.append(path)
         elif state == LISTED:
             trace.listed.append(path)
+        elif state == CLOSED:
+            trace.closed_ports.append(path)
         elif state == NETWORKED:
             trace.is_networked = True
         elif state.startswith(_REFUSED):

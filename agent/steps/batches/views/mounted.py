@@ -18,8 +18,8 @@ from typing import Final, NamedTuple
 
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.artifacts import blocking
-from cloudless.agent.steps.batches.views import mounts, offline, server, system
-from cloudless.agent.steps.batches.views.base import COPIES, NETWORKED, TRACE, WORK, refused
+from cloudless.agent.steps.batches.views import mounts, network, server, system
+from cloudless.agent.steps.batches.views.base import CLOSED, COPIES, NETWORKED, TRACE, WORK, refused
 from cloudless.agent.steps.batches.views.source import Refused, Source
 from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.aio.waiting import run_to_completion
@@ -150,6 +150,8 @@ class MountedViews:
                 lambda: mounts.Mounts(self._layout, server=self._server, container=process)
             )
             self._process = process
+            with contextlib.suppress(OSError):
+                await blocking(network.record_closed_ports, process)
             if self._layout.system is None:
                 self._system = system.WatchedSystem(self._layout, self._mounts.image_links)
         return self._mounts
@@ -176,11 +178,11 @@ class MountedViews:
 
     async def _start_loop(self, slot: int, mounted: mounts.Mounts) -> None:
         if slot > COPIES:
-            await self._for_copies(offline.cut_off)
+            await self._for_copies(network.cut_off)
         batch_shell.make_slot_pipe(self._step, slot)
         try:
             device = await self._in_thread(mounted.stack_root, slot)
-            await self._container.run(batch_shell.slot_command(slot), offline.GROUP if slot > COPIES else None)
+            await self._container.run(batch_shell.slot_command(slot), network.GROUP if slot > COPIES else None)
         finally:
             await self._in_thread(mounted.move_root, slot, f"{self._container.seen_at}/roots/{slot}")
         await self._in_thread(mounted.link_system, slot)
@@ -210,7 +212,8 @@ class MountedViews:
         """A change begins with a lookup, which is logged, or concerns only a directory, which is copied up."""
         place = f"{self.directory}/{slot}"
         is_clean = slot in self._clean and slot < COPIES
-        return is_clean and not os.path.exists(f"{place}/log") and not os.listdir(f"{place}/upper")
+        has_touched = not is_clean or os.path.exists(f"{place}/log") or os.listdir(f"{place}/upper")
+        return not (has_touched or network.was_refused(self._process))
 
     async def leave(self, slot: int, item: str, given: Collection[str]) -> bool:
         self._clean.discard(slot)
@@ -221,7 +224,7 @@ class MountedViews:
             await self._in_thread(self._renew, slot)
             self._clean.add(slot)
         if slot > COPIES:
-            await self._for_copies(offline.check_unused)
+            await self._for_copies(network.check_unused)
         return True
 
     def _take_work(self, slot: int, item: str) -> None:
@@ -232,7 +235,10 @@ class MountedViews:
         for cache in self._layout.models.values():
             _move_with_parents(cache, taken / WORK, place / "kept")
         with (place / "log").open("a") as log:
-            log.write(f"\0{NETWORKED}\0" if offline.has_connected(self._process) else "")
+            log.write(f"\0{NETWORKED}\0" if network.has_connected(self._process) else "")
+            with contextlib.suppress(OSError):
+                ports = network.closed_ports(self._process) if network.was_refused(self._process) else []
+                log.writelines(f"{port}\0{CLOSED}\0" for port in ports)
         (place / "log").rename(taken / TRACE)
 
     async def adopt(self, slot: int) -> None:

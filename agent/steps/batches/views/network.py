@@ -1,11 +1,12 @@
-"""Keeps the copies of slow items from the network, so that no server hears from an item twice. The functions block.
+"""Watches how a replica's items use its own network namespace. The functions block.
 
-A copy runs in a slot with a group of its own, whose packets the replica's own network namespace rejects and counts.
+No server may hear from an item twice, so the copy of a slow one runs in a group whose packets are rejected and counted.
+An item's `localhost` is not the user's, so the ports at which it finds no server there are recorded.
 """
 
 import os
+import re
 import subprocess
-from itertools import batched
 from pathlib import Path
 from typing import Final
 
@@ -18,6 +19,16 @@ table {_TABLE} {{
   chain output {{
     type filter hook output priority raw
     meta skgid {GROUP} oifname != "lo" counter reject
+  }}
+}}
+"""
+_CLOSED: Final = "inet cloudless_closed"
+_RECORD_CLOSED: Final = f"""\
+table {_CLOSED} {{
+  set ports {{ type inet_service; flags dynamic; size 16; }}
+  chain output {{
+    type filter hook output priority raw
+    oifname "lo" tcp flags & rst == rst tcp sequence 0 add @ports {{ tcp sport }}
   }}
 }}
 """
@@ -52,15 +63,32 @@ def check_unused(process: int) -> None:
         raise OSError("it was a copy, which has no network")
 
 
+def record_closed_ports(process: int) -> None:
+    """Raises OSError."""
+    _nft(process, _RECORD_CLOSED)
+
+
+def closed_ports(process: int) -> list[str]:
+    """Raises OSError."""
+    return re.findall(r"[0-9]+", _nft(process, f"list set {_CLOSED} ports").partition("elements")[2])
+
+
 def has_connected(process: int) -> bool:
     """Returns whether anything in the container of a process has opened a TCP connection or sent a datagram."""
+    return _has_counted(process, ("Tcp:", "ActiveOpens"), ("Udp:", "OutDatagrams"))
+
+
+def was_refused(process: int) -> bool:
+    return _has_counted(process, ("Tcp:", "AttemptFails"))
+
+
+def _has_counted(process: int, *counters: tuple[str, str]) -> bool:
     try:
-        rows = [line.split() for line in Path(f"/proc/{process}/net/snmp").read_text().splitlines()]
+        lines = Path(f"/proc/{process}/net/snmp").read_text().splitlines()
     except OSError:
         return True
-    counters = {
-        (names[0], name): value
-        for names, values in batched(rows, 2, strict=True)
-        for name, value in zip(names, values, strict=True)
-    }
-    return (counters["Tcp:", "ActiveOpens"], counters["Udp:", "OutDatagrams"]) != ("0", "0")
+    for protocol, name in counters:
+        names, values = (line.split() for line in lines if line.startswith(protocol))
+        if values[names.index(name)] != "0":
+            return True
+    return False
