@@ -53,6 +53,12 @@ class _Store(Artifacts):
         return node.answers.answer(question, is_own=node.is_own)
 
 
+def loop_without_tmp() -> Sequence[str]:
+    """As in a sandbox, the loop finds /tmp closed. It would take the files of other tests there for an item's."""
+    shell, flag, loop, name = batch_shell.with_loop(Container("main", process=("sh",))).process
+    return shell, flag, "mkdir() { false; }" + loop, name
+
+
 class Node:
     """With `hidden`, the shell runs in a mount namespace in which that directory is empty, as in a container."""
 
@@ -69,9 +75,7 @@ class Node:
 
     def start_shell(self) -> None:
         batch_shell.make_pipes(self.path)
-        shell, flag, loop, name = batch_shell.with_loop(Container("main", process=("sh",))).process
-        # As in a sandbox, the loop finds /tmp closed. It would take the files of other tests there for an item's.
-        words: Sequence[str] = (shell, flag, "mkdir() { false; }" + loop, name)
+        words = loop_without_tmp()
         if self._hidden is not None:
             words = ("unshare", "-m", "sh", "-ec", 'mount -t tmpfs none "$0"; exec "$@"', str(self._hidden), *words)
         self.shell = subprocess.Popen(words, env=self._environment, cwd="/", process_group=0)

@@ -7,7 +7,6 @@ import contextlib
 import os
 import posixpath
 import secrets
-import shutil
 import stat
 import tarfile
 from collections.abc import Callable, Collection
@@ -25,6 +24,7 @@ from cloudless.batch.core import batch_files, facts
 from cloudless.batch.core.artifacts import Span
 from cloudless.batch.core.facts import Entry, Facts, Layout, Question, Refusal, Way
 from cloudless.core.spec import BatchCommand
+from cloudless.host.trees import remove_tree
 
 _DIRECTORY_OF_0_3: Final = "/cloudless-work"  # its archives have paths from the working directory, and no modes
 _STAND_IN_SIZE: Final = "SCHILY.xattr.user.cloudless.stand-in"
@@ -50,7 +50,7 @@ class ArchivedSource(Source):
                 _add_directories(path, told)
             held = [await self.hold_file(path, content) for path, content in contents.items()]
         finally:
-            shutil.rmtree(scratch)
+            await blocking(remove_tree, scratch)
         held += await self._hold(told, fetches=fetches)
         return Taken(told, {*contents, *told.spans}, held)
 

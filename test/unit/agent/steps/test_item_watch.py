@@ -22,11 +22,12 @@ from cloudless.api.v1 import artifact_pb2
 from cloudless.api.v1 import batch_pb2 as pb
 from cloudless.api.v1.session_pb2 import ItemOutputOpen
 from cloudless.batch.core.artifacts import Packer
-from cloudless.batch.core.facts import TREE, Facts, Layout
+from cloudless.batch.core.facts import FOR_ALL, TREE, Facts, Layout
 from cloudless.core.model import Assignment, ReplicaStatus
 from cloudless.core.spec import BatchCommand, BatchWorker, Container, EnvVar, ResourceAmounts, WorkloadSpec
 from cloudless.observe.replica_text import ReplicaMask
 from cloudless.testing.waiting import eventually
+from cloudless.testing.warm_node import loop_without_tmp
 
 MIB = 2**20
 PASSWORD = "plum-orchard-17"
@@ -44,7 +45,7 @@ class Node:
         self.cached_bytes = 0
         batch_shell.make_pipes(path)
         environment = {"PATH": "/usr/bin:/bin", batch_shell.DIRECTORY_VARIABLE: str(path)}
-        self.shell = subprocess.Popen(batch_shell.with_loop(CONTAINER).process, env=environment, start_new_session=True)
+        self.shell = subprocess.Popen(loop_without_tmp(), env=environment, start_new_session=True)
 
     def offer(self, *scripts):
         for script in scripts:
@@ -103,7 +104,7 @@ class Node:
             evict=lambda _, cause: self.evictions.append(cause),
             sharing=Sharing("n", Mock(trim=self.trim), list, bool),
         )
-        (packer := Packer("shared/a")).add(EMPTY_PROJECT)
+        (packer := Packer(FOR_ALL + "a")).add(EMPTY_PROJECT)
         each = BatchCommand(("sh", "{}"), files=str(packer.end_content()), slots=2, **fields)
         self.assignment = Assignment("r", spec=WorkloadSpec(containers=(CONTAINER,), batch=BatchWorker(each=each)))
         task = asyncio.create_task(feeders.feed(self.assignment, ReplicaStatus(runtime="process")))
