@@ -115,7 +115,7 @@ class FileWorker(distributed.Worker):
             is_own = path in self._shared or (watch, _CREATED, name) in events
             if mask & _OPENED and not is_own and _is_sparse(os.path.join(self._root, path)):
                 raise OSError(f"this node cannot fetch {path} when it is opened; include=[{path!r}] sends it ahead")
-            if mask & _OPENED or name in ("", pieces.BYTECODE, ".cloudless-caller"):
+            if mask & _OPENED or name in ("", ".cloudless-caller") or pieces.BYTECODE in path.split("/"):
                 continue
             if mask & _IS_DIRECTORY:
                 directories.append(path)

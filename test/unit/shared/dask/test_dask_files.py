@@ -27,6 +27,7 @@ def files_of(root, notes, modules=()):
 async def cluster(directory):
     (root := directory / "caller").mkdir()
     (root / "sub").mkdir()
+    (root / "sub/__pycache__").mkdir()
     (root / "old").write_text("old")
     notes, options = [], {"dashboard_address": "127.0.0.1:0"}
     async with contextlib.AsyncExitStack() as stack:
@@ -86,6 +87,12 @@ async def test_a_content_that_the_node_supplies_is_no_change(tmp_path):
         before = (it.root / "old").stat().st_ino
         await it.shell("a", f"rm old; cp -p {it.root}/old old")
         assert (it.root / "old").stat().st_ino == before
+
+
+async def test_compiled_modules_stay_on_their_worker(tmp_path):
+    async with cluster(tmp_path) as it:
+        await it.shell("a", "echo a >sub/__pycache__/helper.pyc")
+        assert tree(it.root) == {"old": "old"}
 
 
 def fetched(files, worker):
