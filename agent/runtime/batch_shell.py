@@ -11,7 +11,8 @@ collects what they write outside the view. The first loop lists in `strays` what
 places where the container lets it write. Some shells compare only the seconds of times, so for a name that was not
 `present` at the start, the same time counts as later.
 
-The status is appended, because ext4 writes a file to the disk at once if it was truncated first.
+The loop makes `user` last, or its own lookups would count for the first items. The status is appended, because ext4
+writes a file to the disk at once if it was truncated first.
 """
 
 import contextlib
@@ -48,7 +49,6 @@ export TMPDIR="${TMPDIR:-/tmp}"
 for item in i*; do
   if [ -e "$item/pid" ] && [ ! -s "$item/status" ]; then echo interrupted >"$item/status"; echo "$item" >&4; fi
 done
-: >user
 can_write() { [ -n "$1" ] && mkdir "$1/.cloudless-$$" && rmdir "$1/.cloudless-$$"; } 2>/dev/null
 set --
 for place in "$TMPDIR" /tmp /var/tmp "${HOME%/}"; do
@@ -58,6 +58,7 @@ done
 if can_write /; then set -- "$@" ""; fi
 present=
 for place; do present="$present $(echo "$place"/*) "; done
+: >user
 """
 _LOOP: Final = r"""
 list_strays() {
