@@ -74,7 +74,9 @@ def test_an_interrupted_merge_ends_as_the_loop_does_and_can_be_undone(pool, tmp_
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text("line\n")
         trees.append(tree_of(tmp_path / top))
-    printed = parallel("-k", script, ":::", *"abc", cwd=tmp_path / "loop").stdout.decode()
+    theirs = parallel("-k", script, ":::", *"abc", cwd=tmp_path / "loop")
+    assert theirs.returncode == 0
+    printed = theirs.stdout.decode()
     assert len(printed) > 2**17  # more than a pipe holds, so the batch cannot end before the signal
     arguments, project = (*"abc", "-k", "--merge", *RUNTIMES["containerd"], "--", script), tmp_path / "pool"
     with pool.start(*arguments, cwd=project) as process:

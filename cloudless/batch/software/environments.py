@@ -88,8 +88,8 @@ class Environments:
     def _with_users_versions(
         self, wanted: Requirements, platforms: Sequence[targets.Target], hosts: Hosts
     ) -> tuple[Requirements, Sequence[targets.Target]]:
-        """Returns what is left to build, and for the platforms on which items can have the user's versions of their
-        programs: from conda-forge if that serves more nodes, or else the user's own."""
+        """Chooses between conda-forge and the user's own programs. Returns what is left to build, and the platforms
+        that can have the user's versions."""
         needed = [wish for wish in wanted.wishes if wish.version and wish.is_certain]
         causes = {target: self._why_lacking(wanted, needed, target.python) for target in platforms if not hosts.are_all}
         if served := [target for target, cause in causes.items() if not cause]:
