@@ -26,7 +26,7 @@ import sysconfig
 from pathlib import Path
 from typing import Final
 
-from cloudless.core.batch_variables import SHELL_LINE
+from cloudless.core.batch_variables import KEYS, SHELL_LINE
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container
 from cloudless.host.files import opened
@@ -121,6 +121,12 @@ def with_loop(container: Container) -> Container:
     words = ("sh", "-c", _BEGIN + SHELL_LINE + _LOOP, "cloudless-batch")
     command, process = (words if container.image else ()), (words if container.process else ())
     return replace(container, command=command, process=process, args=(), substitution=None)
+
+
+def sealed_variables(process: int) -> dict[str, bytes]:
+    """Returns the entries of the batch's secret with which a loop has started. Raises OSError."""
+    entries = (entry.partition(b"=") for entry in Path(f"/proc/{process}/environ").read_bytes().split(b"\0"))
+    return {os.fsdecode(name): value for name, _, value in entries if os.fsdecode(name).startswith(KEYS)}
 
 
 def slot_command(slot: int) -> tuple[str, ...]:

@@ -14,6 +14,7 @@ AUDIENCE: Final = "cloudless-own-machines"
 MASKED: Final = "CLOUDLESS_MASKED_"  # begins the keys of values that are in the secret only to be masked
 ZONE: Final = "CLOUDLESS_ZONE"  # a public variable with the file of the time zone TZ, in zlib and base64
 _PARTS: Final = tuple(f"CLOUDLESS_VARIABLES_{number}" for number in range(4))
+KEYS: Final = (*_PARTS, MASKED)  # how each key of the secret begins
 _PART_BYTES: Final = 30 * 2**10  # Linux takes 128 KiB in a variable, and an escape has four bytes
 SHELL_LINE: Final = f'if [ "${_PARTS[0]}" ]; then eval "$(printf "${"$".join(_PARTS)}")"; unset {" ".join(_PARTS)}; fi'
 

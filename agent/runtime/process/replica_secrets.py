@@ -3,18 +3,22 @@
 MEMORY/secrets/<container>/<mountPath>/   the files of its secret volumes, readable by the container's group
 MEMORY/variables/<container>.values       the values for its variables; written last, so it marks the container complete
 MEMORY/variables/<container>.env          the expanded secret variables, which `launch.py` adds to the record's
+
+Without a tmpfs, that directory is on the disk. The variables of a batch's user then go into no file: they are fetched
+at each start, and only the environment of the batch's loop keeps them.
 """
 
+import contextlib
 import json
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.runtime import bucket_variables, environment, sources
+from cloudless.agent.runtime import batch_shell, bucket_variables, environment, sources
 from cloudless.agent.runtime.process import memory, records
-from cloudless.agent.runtime.process.state import ReplicaDirectory
+from cloudless.agent.runtime.process.state import Attempt, ReplicaDirectory
 from cloudless.agent.runtime.secret_source import ReadSecret, read_all
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core import batch_variables
@@ -56,6 +60,31 @@ class ReplicaSecrets:
         self._in_files = in_files
         self._read_secret = read_secret
         self._redacted: dict[str, SecretValues] = {}  # by replica; redacted from messages while referenced here
+        self._unstored: dict[str, SecretValues] = {}  # likewise, for the variables of a batch's user
+
+    async def _read_to_store(
+        self, sandbox: Sandbox, references: Sequence[tuple[str, bool]]
+    ) -> dict[str, Mapping[str, bytes]]:
+        """Fetches secrets as `read_all` does, but leaves the one empty that no file may have."""
+        unstored = _unstored_secret(sandbox)
+        others = (reference for reference in references if reference[0] != unstored)
+        return {unstored: {}, **await read_all(self._read_secret, sandbox, others)}
+
+    async def fetch_unstored(self, sandbox: Sandbox, container: Container) -> list[str]:
+        """Returns `NAME=value` for the container's variables that no file may have. Raises as `ReadSecret` does."""
+        name = _unstored_secret(sandbox)
+        references = [(ref.name, ref.optional) for ref in environment_secrets(container) if ref.name == name]
+        if not references:
+            return []
+        data = (await read_all(self._read_secret, sandbox, references))[name]
+        self._unstored[sandbox.replica_id] = SecretValues(data.values(), replica=sandbox.replica_id)
+        return [f"{key}={os.fsdecode(value)}" for key, value in data.items() if key.startswith(batch_variables.KEYS)]
+
+    def adopt_unstored(self, replica_id: str, attempt: Attempt) -> None:
+        """Redacts those variables from messages, if an earlier agent has started a batch's loop with them."""
+        with contextlib.suppress(OSError):
+            if values := batch_shell.sealed_variables(attempt.guest.pid):
+                self._unstored[replica_id] = SecretValues(values.values(), replica=replica_id)
 
     async def fetch(self, sandbox: Sandbox, container: Container, folder: ReplicaDirectory) -> Fetched | None:
         """Fetches a container's secrets; returns None if it has them already, or needs none. Raises as `ReadSecret` and
@@ -66,14 +95,9 @@ class ReplicaSecrets:
         references = [(ref.name, ref.optional) for ref in (*volumes.values(), *environment_secrets(container))]
         if not references or _values_file(folder, container.name) is not None:
             return None
-        data = await read_all(self._read_secret, sandbox, references)
-        # A replica's bucket key may be on the disk: the node's key, which is there anyway, can fetch it. So may a
-        # batch's variables, which only a machine gets that may also keep any of the user's files.
-        on_disk = (
-            bucket_variables.SOURCE,
-            batch_variables.secret_of(sandbox.spec.batch.workflow if sandbox.spec.batch else ""),
-        )
-        has_secrets = any(data[name] for name, _ in references if name not in on_disk)
+        data = await self._read_to_store(sandbox, references)
+        # A replica's bucket key may be on the disk: the node's key, which is there anyway, can fetch it.
+        has_secrets = any(data[name] for name, _ in references if name != bucket_variables.SOURCE)
         if has_secrets and (problem := memory.problem()):
             raise FailedPrecondition(f"cannot keep secrets off the disk: {problem}", reason="FeatureMissing")
         files: dict[str, bytes] = {}
@@ -98,7 +122,7 @@ class ReplicaSecrets:
         wanted += ((ref.name, ref.optional) for ref in environment_secrets(container))
         if not wanted or _values_file(folder, container.name) is not None:
             return None
-        data = await read_all(self._read_secret, sandbox, wanted)
+        data = await self._read_to_store(sandbox, wanted)
         values = dict(environment.secret_values(sandbox.namespace, container, data))
         for volume in volumes:
             found = volume_files.secret_values(sandbox.namespace, volume, data)
@@ -152,6 +176,13 @@ class ReplicaSecrets:
 
     def forget(self, replica_id: str) -> None:
         self._redacted.pop(replica_id, None)
+        self._unstored.pop(replica_id, None)
+
+
+def _unstored_secret(sandbox: Sandbox) -> str:
+    """Returns the name of the secret with a batch's variables if its files would be on the disk, and otherwise ""."""
+    batch = sandbox.spec.batch
+    return batch_variables.secret_of(batch.workflow) if batch is not None and memory.problem() else ""
 
 
 def _volumes(sandbox: Sandbox, container: Container) -> dict[str, SecretVolume]:

@@ -128,6 +128,7 @@ class ProcessRuntime:
             for container in folder.containers():
                 attempt = folder.attempt(container)
                 if attempt and attempt.exit is None:
+                    await asyncio.to_thread(self._secrets.adopt_unstored, folder.replica_id, attempt)
                     self._watches.watch((folder.replica_id, container), attempt)
         if "memory" in confinement.cgroups.missing:
             self._watches.guard_memory()
@@ -281,6 +282,7 @@ class ProcessRuntime:
             await self._hand_over(folder)
         await self._prepare_account(sandbox, folder)
         await self._keep_secrets(sandbox, container, folder, await self._secrets.fetch(sandbox, container, folder))
+        unstored = await self._secrets.fetch_unstored(sandbox, container)
         self._file_sources.pop(replica_id, None)
         try:
             await asyncio.to_thread(self._link_volumes, sandbox, container, folder)
@@ -294,7 +296,7 @@ class ProcessRuntime:
             with _locked(run / "lock") as lock:
                 await asyncio.to_thread(confinement.cgroups.make, group, container.resources)
                 records.write(run / f"{attempt}.spec", fields | {"shim_cgroup": confinement.cgroups.shim_folders()})
-                answer = await _run_shim(run, attempt, lock)
+                answer = await _run_shim(run, attempt, lock, records.encode({"env": unstored}))
         except ValueError as error:
             raise InvalidArgument(str(error), reason="BadValue") from None
         except OSError as error:
@@ -583,8 +585,8 @@ def _locked(path: Path) -> Iterator[int]:
         os.close(lock)
 
 
-async def _run_shim(folder: Path, attempt: int, lock: int) -> bytes:
-    """Starts the shim of an attempt, and returns its answer: `ok` or a failure report."""
+async def _run_shim(folder: Path, attempt: int, lock: int, unstored: bytes) -> bytes:
+    """Starts the shim of an attempt, and returns its answer: `ok` or a failure report. `unstored` is its input."""
     process = await asyncio.create_subprocess_exec(
         sys.executable,
         "-I",
@@ -594,13 +596,13 @@ async def _run_shim(folder: Path, attempt: int, lock: int) -> bytes:
         str(attempt),
         str(lock),
         pass_fds=(lock,),
-        stdin=asyncio.subprocess.DEVNULL,
+        stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.PIPE,
         env={},
         cwd="/",
     )
-    answer, stderr = await process.communicate()
+    answer, stderr = await process.communicate(unstored)
     if stderr:
         raise Unavailable(f"the supervisor failed: {stderr.decode(errors='replace')[-500:]}")
     return answer

@@ -7,6 +7,7 @@ because every container pays for its memory.
     FOLDER/lock             locked by the agent before it starts a shim, which inherits the lock; whenever the agent is
                             killed, its successor cannot start the container twice
     FOLDER/<attempt>.spec   input: the launch record (see confine.py)
+    standard input          a record with further variables (env), which no file may have
     FOLDER/<attempt>.status written once the program runs: pid, start, shim_pid, shim_start, boot, started_at_ms; under
                             proot, pid is proot's, and guest_pid and guest_start are the program's
     FOLDER/<attempt>.oom    created by the agent when it enforces the memory limit itself, without a cgroup
@@ -24,7 +25,7 @@ import time
 
 sys.path.append(os.path.dirname(os.path.abspath(__file__)))  # appended, so the standard library takes precedence
 
-from records import Record, boot_id, launch_failure, one, read, reserve, start_time, stat_fields, write
+from records import Record, boot_id, decode, launch_failure, one, read, reserve, start_time, stat_fields, write
 
 _CLEANUP_S = 10.0
 _SHUTDOWN_GRACE_S = 90.0  # the time that a program may take to exit in a system shutdown
@@ -156,6 +157,7 @@ def main() -> None:
     folder, attempt, lock = sys.argv[1:4]
     os.set_inheritable(int(lock), False)
     base = f"{folder}/{attempt}"
+    unstored = decode(sys.stdin.buffer.read())
     answer = _detach()
     for number_ in (_signal.SIGINT, _signal.SIGHUP):
         _signal.signal(number_, _signal.SIG_IGN)  # stopping the agent's service must not stop its containers
@@ -167,9 +169,10 @@ def main() -> None:
 
     _signal.signal(_signal.SIGTERM, note)
     record = read(base + ".spec")
-    if record is None:
+    if record is None or unstored is None:
         os.write(answer, b"setup 2 no record")
         return
+    record["env"] = [*unstored.get("env", []), *record.get("env", [])]
     for path in record.get("shim_cgroup", []):
         with open(path + "/cgroup.procs", "w") as file:
             file.write("0")
