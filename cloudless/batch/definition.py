@@ -6,7 +6,7 @@ import hashlib
 from collections.abc import Sequence
 from typing import Final
 
-from cloudless.api.v1 import workflow_pb2
+from cloudless.api.v1 import control_pb2, spec_pb2, workflow_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.batch import world
 from cloudless.batch.core import batch_names
@@ -23,6 +23,7 @@ STEP: Final = "items"
 ONCE: Final = "once-"  # begins the settings of a batch whose items run at most once
 RETRIES: Final = 2
 PRIORITY: Final = 10  # below the default, so that a service which needs the capacity gets it
+_PROBE_S: Final = 60
 _GPU_KIND: Final = "nvidia.com/gpu"
 _CPU_REQUEST_MILLIS: Final = 10  # the lowest weight: on a busy node, items get only what services leave
 
@@ -67,14 +68,11 @@ def _resources(options: MapOptions) -> s.Resources:
     return s.Resources(requests, limits, unlimited=True)
 
 
-def request_of(
-    namespace: str, name: str, each: s.BatchCommand, options: MapOptions, *, bucket: str = "", only_own: bool = False
-) -> workflow_pb2.PutWorkflowRequest:
-    """Builds the request that defines a batch's workflow. Without an image, a node that runs none uses its own
-    programs, in the sandbox of processes."""
+def _job(options: MapOptions, secrets: Sequence[str], *, bucket: str = "", only_own: bool = False) -> s.WorkloadSpec:
+    """Returns the spec of the warm replicas. Without an image, a node that runs none uses its own programs, in the
+    sandbox of processes."""
     # A process would run without the GPUs and with a /dev/shm of another size.
     needs_container = options.image or options.gpus or options.shm_size_bytes
-    secrets = batch_variables.secret_of(name), *options.secrets
     container = s.Container(
         name="main",
         image=options.image or batch_names.IMAGE,
@@ -84,7 +82,7 @@ def request_of(
         env_from=tuple(s.EnvSource(secret_ref=s.EnvReference(secret)) for secret in secrets),
         resources=_resources(options),
     )
-    job = s.WorkloadSpec(
+    return s.WorkloadSpec(
         priority=PRIORITY,
         containers=(container,),
         shm_size_bytes=options.shm_size_bytes,
@@ -94,6 +92,24 @@ def request_of(
         image_pull_secrets=tuple(map(s.SecretReference, options.pull_secrets)),
         bucket=s.BucketUse(bucket, read_only=True) if bucket else None,
     )
+
+
+def probe_of(namespace: str, name: str, options: MapOptions) -> control_pb2.CreateWorkloadRequest:
+    """Builds the request for an idle job with the batch's image and pull secrets, which removes itself."""
+    job = _job(options, ())
+    container = replace(job.containers[0], command=("sh", "-c", f"sleep {_PROBE_S}"), devices=())
+    completion = s.Completion(active_deadline_ms=1000 * _PROBE_S, ttl_after_finished_ms=1000)
+    job = replace(job, type=s.WorkloadType.JOB, containers=(container,), completion=completion)
+    request = control_pb2.CreateWorkloadRequest(spec=to_proto(job, spec_pb2.WorkloadSpec))
+    request.metadata.name, request.metadata.namespace = name, namespace
+    return request
+
+
+def request_of(
+    namespace: str, name: str, each: s.BatchCommand, options: MapOptions, *, bucket: str = "", only_own: bool = False
+) -> workflow_pb2.PutWorkflowRequest:
+    """Builds the request that defines a batch's workflow."""
+    job = _job(options, (batch_variables.secret_of(name), *options.secrets), bucket=bucket, only_own=only_own)
     retries = (0 if options.at_most_once else RETRIES) if options.retries is None else options.retries
     step = w.WorkflowStep(
         name=STEP,

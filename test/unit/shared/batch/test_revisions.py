@@ -44,3 +44,22 @@ async def test_a_key_changes_with_a_secret_an_import_or_a_digest_and_not_without
                 digests = answer
                 found.append(await parts(image="tool"))
             assert found == [[], [], [], ["image tool b"], ["image tool b"], []]
+
+
+async def test_a_key_changes_with_a_private_image_although_no_replica_has_its_pull_secret(tmp_path, monkeypatch):
+    pushed = []
+
+    async def resolve(backend, *_, only, **__):
+        may_log_in = any(record.spec.image_pull_secrets for record in backend.state.workloads.values())
+        return dict.fromkeys(only if may_log_in else (), pushed[-1]), {}
+
+    monkeypatch.setattr(image_resolution, "resolve_images", resolve)
+    async with running_coordinator(tmp_path) as coordinator:
+        with contextlib.closing(App(environment={"CLOUDLESS_CONFIG": str(coordinator.admin_context)})) as app:
+            arguments = app.client.send, "default", MapOptions(image="tool", pull_secrets=["login"]), tmp_path / "j"
+            found = []
+            for digest in "aab":
+                pushed.append(digest)
+                found.append(await asyncio.to_thread(revisions.changed, *arguments))
+            assert found == [[], [], ["image tool b"]]
+            assert not (await coordinator.call("ListWorkloads")).workloads
