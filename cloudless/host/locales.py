@@ -28,6 +28,21 @@ def named_in(variables: Mapping[str, str]) -> set[str]:
     return set(filter(_NAME.fullmatch, stated - {"C", "POSIX"}))
 
 
+def needed_by(variables: Mapping[str, str]) -> set[str]:
+    """Returns the locales in effect for which C.UTF-8 cannot stand in. A Mac calls that one UTF-8."""
+    in_effect = {"LC_ALL": variables["LC_ALL"]} if variables.get("LC_ALL") else variables
+    return {name for name in named_in(in_effect) if _plain(name) not in ("c.utf8", "utf8")}
+
+
+def is_available(name: str) -> bool:
+    """Returns whether programs on this machine can load a locale, in whatever form it is kept."""
+    try:
+        listed = subprocess.run(["locale", "-a"], capture_output=True, timeout=_COMPILE_S).stdout
+    except OSError:  # as on Windows and Android
+        return False
+    return _plain(name) in _plain(listed.decode(errors="replace")).split()
+
+
 def key_of(name: str) -> str:
     return hashlib.sha256(f"locale {name} {platform.libc_ver()}".encode()).hexdigest()[:32]
 
