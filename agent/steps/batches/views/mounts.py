@@ -8,13 +8,16 @@ slot's root is stacked on the container's, an `exec` starts in it, so the contai
 import contextlib
 import ctypes
 import os
+import socket
 import stat
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
+from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.batches.views import system
 from cloudless.batch.core.facts import OF_NODE, Layout, is_below
+from cloudless.core import batch_variables
 from cloudless.host import linux
 
 _OPEN_TREE, _MOVE_MOUNT, _FSOPEN, _FSCONFIG, _FSMOUNT = 428, 429, 430, 431, 432  # on every architecture
@@ -63,6 +66,7 @@ class Mounts:
         self._own = self._namespace("thread-self", "root")
         self._server, self._container = self._namespace(server, "cwd"), self._namespace(container, "root")
         self._roots: dict[int, int] = {}
+        self._host = _take_users_host_name(container)
         with self._inside(self._container):
             self.places, self.image_links = _places_of(layout), system.links_to_image(layout)
 
@@ -111,9 +115,14 @@ class Mounts:
             for name, target in (self._layout.links | links).items():
                 if name not in trees and "/" not in name:
                     os.symlink(target, name)
-            for name, text in system.accounts(self._layout).items():
+            of_host = system.host_files(self._host) if self._host else {}
+            for name, text in (system.accounts(self._layout) | of_host).items():
                 Path(OF_NODE + name).write_bytes(os.fsencode(text))
                 os.chmod(OF_NODE + name, 0o644)
+            for name in of_host:
+                for path in filter(os.path.isfile, (f"/etc/{name}", f"{OF_NODE}etc/{name}")):
+                    stack.callback(os.close, file := _clone(OF_NODE + name))
+                    _attach(file, os.path.realpath(path))
             for place in self.places:
                 os.makedirs(place, 0o755, exist_ok=True)
             linux.mount("", Path("/"), flags=_REMOUNT | _READ_ONLY | _NO_SUID_NO_DEVICES)
@@ -169,6 +178,20 @@ class Mounts:
                 for place, tree in trees.items():
                     linux.detach_mounts(Path(place))
                     _attach(tree, place)
+
+
+def _take_users_host_name(container: int) -> str:
+    """Gives the container the user's host name, which only own machines know. Returns it, or "" if that cannot be.
+    The calling thread keeps that name too, because an agent without root could not return to its own."""
+    namespace = f"/proc/{container}/ns/uts"
+    with contextlib.suppress(OSError):
+        name = batch_variables.host_in(batch_shell.sealed_variables(container))
+        if name and not os.path.samefile(namespace, "/proc/self/ns/uts"):
+            with open(namespace, "rb") as file:
+                os.setns(file, os.CLONE_NEWUTS)
+            socket.sethostname(name)
+            return name
+    return ""
 
 
 def _enter(namespace: int, root: int) -> None:

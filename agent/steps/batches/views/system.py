@@ -35,6 +35,11 @@ def accounts(layout: Layout) -> dict[str, str]:
     }
 
 
+def host_files(name: str) -> dict[str, str]:
+    """Returns the files of /etc for a host name. Java and others fail if they cannot resolve that."""
+    return {"hostname": f"{name}\n", "hosts": f"127.0.0.1 localhost\n::1 localhost\n127.0.1.1 {name}\n"}
+
+
 class WatchedSystem:
     def __init__(self, layout: Layout, links: Mapping[str, str]) -> None:
         self._watched = {directory: set(names) for directory, names in layout.watched.items()}
