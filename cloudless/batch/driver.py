@@ -15,8 +15,8 @@ from cloudless.batch.core.artifacts import Span
 from cloudless.batch.files import paths
 from cloudless.batch.model import COLLECTING, MapOptions, MapSummary, Observer
 from cloudless.batch.nodes import NodeWatch
-from cloudless.batch.outputs import merge
-from cloudless.batch.outputs.collection import CHANGED, HELD, Collector
+from cloudless.batch.outputs import trial
+from cloudless.batch.outputs.collection import HELD, LAST, SECOND_RUN, Collector
 from cloudless.batch.remote import Remote
 from cloudless.batch.transfer.supply import Supply
 from cloudless.errors import CloudlessError, FailedPrecondition, ResourceExhausted
@@ -28,6 +28,7 @@ POLL_S_PER_RUN: Final = 0.02
 PAGES_MAX: Final = 1000  # live runs of one batch
 RESUBMISSIONS_MAX: Final = 2  # of an item whose input or result is lost, while no other succeeds
 SLOTS_PERIOD_S: Final = 5.0
+_WAITING_MAX: Final = 4  # results that are held for a trial, since the very last item may be unfit for one
 _SETTLED_S: Final = 1.5  # without a question, after which a detaching client leaves
 _UNSTARTED_S_MAX: Final = 20.0
 _ENDING_S_MAX: Final = 5.0
@@ -196,9 +197,8 @@ class Driver:
     def _begin_round(self) -> None:
         """Runs the items that must see the results of all others, and then takes the results that have waited."""
         if not self._next_round:
-            self._has_had_round.update(outcome.key for outcome in self._held)
             held, self._held = self._held, []
-            self._take(held)
+            self._take(sorted(held, key=lambda outcome: self._open[outcome.key].item.number))
             return
         self._renew()
         self._todo.extend(self._next_round)
@@ -318,29 +318,28 @@ class Driver:
         """Passes each item's first outcome to the collector, and queues again the items whose files were lost."""
         own = [(self._open.pop(outcome.key), outcome) for outcome in outcomes if outcome.key in self._open]
         self._ended_s += [time.monotonic()] * (len(own) if self._halt else 0)
-        lost = self._collector.succeeded([(item, outcome) for item, outcome in own if not outcome.code])
-        if len(lost) < sum(not outcome.code for _, outcome in own):
+        found = [(item, outcome) for item, outcome in own if not outcome.code]
+        lost = self._collector.succeeded(found, may_wait=self._fit_for_trial([item for item, _ in found]))
+        if len(lost) < len(found):
             self._resubmitted.clear()  # a client that sleeps loses all waiting items each time
         if self._remote.inbox is not None and self._collector.has_journal and not self._options.at_most_once:
-            for _, outcome in (pair for pair in own if pair[1].output.artifact and not pair[1].code):
+            held = {outcome.key for _, outcome in lost if outcome.code in (HELD, LAST)}  # for a call after Ctrl-C
+            for _, outcome in (pair for pair in found if pair[1].output.artifact and pair[1].key not in held):
                 self._remote.inbox.release(Span.parse(outcome.output.artifact))
         for item, outcome in (*lost, *((item, outcome) for item, outcome in own if outcome.code)):
             may_repeat = outcome.code == batches.INPUT_MISSING or not self._options.at_most_once
             if outcome.code == batches.INPUT_MISSING and (path := self._supply.catalogue.changed(item.digests)):
                 what = f"{paths.shown(path)} changed before a node had it; repeat the command"
                 self._collector.failed(item, runs.Outcome(outcome.key, batches.Output(), outcome.code, what))
-            elif outcome.code == HELD:
+            elif outcome.code in (HELD, LAST):
+                self._has_had_round.update([outcome.key] if outcome.code == HELD else [])
                 self._open[outcome.key] = item
                 self._held.append(outcome._replace(code="", message=""))
-            elif (
-                outcome.code in (merge.SAME, merge.LISTED, CHANGED)
-                and may_repeat
-                and outcome.key not in self._has_had_round
-            ):
+            elif outcome.code in SECOND_RUN and may_repeat and outcome.key not in self._has_had_round:
                 self._has_had_round.add(outcome.key)
                 self._open[outcome.key] = item
                 self._next_round.append(outcome.key)
-            elif may_repeat and self._adds_software(outcome):
+            elif may_repeat and (outcome.code == trial.UNCONFIRMED or self._adds_software(outcome)):
                 self._open[outcome.key] = item
                 self._todo.append(outcome.key)
             elif outcome.code in _LOSSES and may_repeat and self._resubmitted[outcome.key] < RESUBMISSIONS_MAX:
@@ -351,6 +350,18 @@ class Driver:
                 self._todo.append(outcome.key)
             else:
                 self._collector.failed(item, outcome)
+
+    def _fit_for_trial(self, ended: Sequence[pages.Planned]) -> set[str]:
+        """Returns the keys of the ended items that come after all open ones in the inputs, and may run again."""
+        options, needs_each = self._options, self._halt is not None and self._halt.counts != "fail"
+        if not options.merge or options.at_most_once or options.detach or needs_each or self._collector.is_in_order:
+            return set()
+        return {
+            planned.key
+            for planned in sorted(ended, key=lambda planned: planned.item.number)[-_WAITING_MAX:]
+            if planned.key not in self._has_had_round
+            and all(other.item.number < planned.item.number for other in reversed(self._open.values()))
+        }
 
     def _adds_software(self, outcome: runs.Outcome) -> bool:
         """Adds what an item has lacked of the user's software, and returns whether the item should run again."""

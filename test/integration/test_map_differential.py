@@ -3,6 +3,7 @@ changed nothing wrongly."""
 
 import shlex
 import signal
+import sys
 from pathlib import Path
 
 import pytest
@@ -123,3 +124,31 @@ def test_a_deleted_result_is_made_again_also_after_it_has_replaced_another(pool,
     (project / "copy").unlink()
     pool.map(*arguments, cwd=project)
     assert (project / "copy").read_text() == "second"
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "mkdir -p out; [ -e out/done ] || echo first >out/{}.first; [ {} != a ] || : >out/done",
+        pytest.param("if [ ! -d out ]; then echo created; mkdir out; fi; echo >out/{}", marks=pytest.mark.soak),
+        pytest.param("python count.py {}", marks=pytest.mark.soak),
+    ],
+    ids=["test", "directory", "script"],
+)
+def test_items_that_depend_on_each_other_unseen_end_as_the_loop_does_or_not_at_all(pool, tmp_path, script):
+    for top in ("loop", "pool"):
+        (tmp_path / top).mkdir()
+        (tmp_path / top / "count.py").write_text("import os, sys; open(sys.argv[1], 'w').write(str(len(os.listdir())))")
+    printed = parallel("-j1", script.replace("python", sys.executable), ":::", *"ab", cwd=tmp_path / "loop").stdout
+    arguments, project = ("-k", "--merge", *RUNTIMES["containerd"], "--", script, ":::", *"ab"), tmp_path / "pool"
+    assert "map --undo" in pool.map(*arguments, cwd=project, status=1)[1]
+    pool.map("--undo", cwd=project)
+    assert pool.map(*arguments, cwd=project)[0] == printed.decode()
+    assert tree_of(project) == tree_of(tmp_path / "loop")
+
+
+def test_items_may_make_the_same_directory_and_record_their_time_and_place(pool, tmp_path):
+    (project := tmp_path / "project").mkdir()
+    script = "mkdir -p out; date; hostname >out/{}.host; echo $$ >out/{}.pid; od -N8 /dev/urandom >out/{}"
+    pool.map("--merge", *RUNTIMES["containerd"], "--", script, ":::", *"abc", cwd=project)
+    assert len(list(project.glob("out/*"))) == 9

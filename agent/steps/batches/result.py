@@ -73,6 +73,8 @@ class Packing:
                     with entered(work, *path.split("/")[1:-1]) as directory:
                         deleted += [path] if self._add(changes, directory, path, status) else []
         del changes.notes.strays[_STRAYS_MAX:]
+        if self.view is None and not trace.is_networked:  # only a mounted view knows that a second run is harmless
+            changes.notes.listed += (f"{path}/." for path in _unwatched(changes))
         changes.notes.deleted = [self._name(path) for path in deleted if self._is_returned(path)]
         changes.problem = _refusal(trace) or self._problem(changes.written)
         return changes
@@ -205,6 +207,16 @@ class Packing:
                 changes.problem = InvalidArgument(what, reason=batch_files.NO_TRUE_VIEW)
             yield data
         yield tarstream.padding(entry.size)
+
+
+def _unwatched(changes: Changes) -> list[str]:
+    """Returns the directories that the item has made, in which the server sees no lookup, and those with Python's
+    modules, whose listing may be the importer's or the script's."""
+    seen = changes.notes.seen
+    directories = (path for path, status in changes.written.items() if stat.S_ISDIR(status.st_mode))
+    with_modules = {posixpath.dirname(path) for path in seen if path.endswith(".py")}
+    made = [path for path in directories if seen.get(path) == facts.ABSENT]
+    return made + sorted(with_modules.intersection(changes.notes.listed))
 
 
 def _refusal(trace: Trace) -> InvalidArgument | None:

@@ -22,10 +22,10 @@ from cloudless.batch.files import paths
 from cloudless.batch.files.contents import Content, Extent
 from cloudless.batch.files.project import Project
 from cloudless.batch.model import MapResult, MapSummary, Observer
-from cloudless.batch.outputs import merge
+from cloudless.batch.outputs import merge, trial
 from cloudless.batch.outputs.merge import Merger
 from cloudless.batch.outputs.printing import Printer
-from cloudless.batch.outputs.received import Received, Written, gist_of, parts_of, receive
+from cloudless.batch.outputs.received import Received, Written, gist_of, parts_of, receive, unwatched_by
 from cloudless.batch.outputs.results import Results, Staged, lay_out
 from cloudless.batch.pages import Planned
 from cloudless.batch.remote import Remote
@@ -43,7 +43,9 @@ _COMMIT_S: Final = 0.25  # results that arrive together share a sync of the jour
 _PORTS_MAX: Final = 16
 _WARNINGS_MAX: Final = 20
 HELD: Final = "Held"  # until another item has shown what the command makes of a listing
-_SECOND_RUN: Final = (merge.SAME, merge.LISTED, CHANGED)
+LAST: Final = "Last"  # held until all others are merged, because it may go on trial
+SECOND_RUN: Final = (merge.SAME, merge.LISTED, CHANGED, trial.DUE)
+_COMING_BACK: Final = (*SECOND_RUN, trial.UNCONFIRMED, HELD, LAST)
 _NOT_ABOUT_A_NODE: Final = (
     merge.EXISTS,
     merge.UNSEEN,
@@ -84,7 +86,9 @@ class Collector:
         self._trial = ""  # the key of the item that runs again for all that have listed a directory
         self._first_gists: dict[str, object] = {}  # of the items that run again
         self._has_server_at = functools.cache(_is_listening)
-        self._held: dict[str, Path] = {}  # archives, by key
+        self._held: dict[str, Path] = {}  # archives, by their artifacts
+        self._may_wait: Collection[str] = ()
+        self._last: set[str] = set()  # the keys of the results that are held for a trial
         self._resources = contextlib.ExitStack()
         self._scratch = Path(self._resources.enter_context(tempfile.TemporaryDirectory(prefix="cloudless-map-")))
         self._unpacked = (
@@ -104,8 +108,12 @@ class Collector:
         if self._merger is not None:
             self._merger.forget()
 
-    def succeeded(self, found: Sequence[tuple[Planned, Outcome]]) -> list[tuple[Planned, Outcome]]:
-        """Collects the results of successful items, and returns the items that have to run again."""
+    def succeeded(
+        self, found: Sequence[tuple[Planned, Outcome]], *, may_wait: Collection[str] = ()
+    ) -> list[tuple[Planned, Outcome]]:
+        """Collects the results of successful items, and returns the items that are held or have to run again.
+        `may_wait` has the keys of those that may be held for a trial."""
+        self._may_wait = may_wait
         lost: list[tuple[Planned, Outcome]] = []
         staged: list[tuple[Planned, Outcome, Staged]] = []
         since_s = time.monotonic()
@@ -116,7 +124,7 @@ class Collector:
             except NotFound:
                 lost.append((planned, outcome._replace(code=artifacts.MISSING, message="its result was lost")))
             except FailedPrecondition as error:
-                if error.reason not in (*_SECOND_RUN, HELD):
+                if error.reason not in _COMING_BACK:
                     raise
                 lost.append((planned, outcome._replace(code=error.reason, message=error.message)))
             except (BadArchive, FileExistsError, IsADirectoryError, NotADirectoryError) as error:
@@ -142,7 +150,7 @@ class Collector:
         """Returns the bytes of an outcome's result archive, and reports the download of a large one."""
         if not outcome.output.artifact:
             return ()
-        if (held := self._held.get(outcome.key)) is not None:
+        if (held := self._held.get(outcome.output.artifact)) is not None:
             return Content((Extent(str(held), 0, held.stat().st_size),), "").parts()
         if (span := Span.parse(outcome.output.artifact)).size > artifacts.PART_BYTES:
             self._observer.activity(self._summary, f"receiving {span.size / 1e6:.0f} MB")
@@ -150,6 +158,13 @@ class Collector:
 
     def _take(self, planned: Planned, outcome: Outcome, received: Received) -> list[tuple[Planned, Outcome, Staged]]:
         """Checks a result, and merges, prints or stages it. Returns it if it is staged and must still be committed."""
+        is_last = self._last == {planned.key}
+        if planned.key in self._last:
+            self._last.remove(planned.key)
+        elif self._merger is not None and planned.key in self._may_wait and unwatched_by(received):
+            self._last.add(planned.key)
+            self._hold(outcome, self._merger)
+            raise FailedPrecondition("it waits for the other items", reason=LAST)
         try:
             self._check_seen(planned, received)
             self._check_notes(planned, received)
@@ -159,7 +174,10 @@ class Collector:
                     self._merger.ignores_listings = not differs
                 is_own = outcome.output.node in self._own_nodes
                 depends = differs or self.is_in_order
-                warnings = self._merger.merge(planned, received, is_own=is_own, prints=self._prints, depends=depends)
+                self._merger.trial.nodes.update(filter(None, (outcome.output.node, *self._own_nodes)))
+                warnings = self._merger.merge(
+                    planned, received, is_own=is_own, prints=self._prints, depends=depends, is_last=is_last
+                )
                 self._warn(planned, warnings)
                 received.written = []
         except FailedPrecondition as error:
@@ -167,7 +185,7 @@ class Collector:
                 self._first_gists[planned.key] = gist_of(received)
             if error.reason == merge.LISTED and self._holds(outcome, received):
                 raise FailedPrecondition(error.message, reason=HELD) from None
-            if error.reason in _SECOND_RUN and (error.reason == CHANGED or not received.notes.is_networked):
+            if error.reason in _COMING_BACK and (error.reason == CHANGED or not received.notes.is_networked):
                 raise
             self._fail(planned, outcome._replace(code=error.reason, message=error.message), received)
             return []
@@ -183,13 +201,16 @@ class Collector:
         """Keeps the result of an item that has listed a directory, unless this is the one to try again."""
         if not (self._trial or received.notes.is_networked):
             self._trial = outcome.key
-        if self._merger is None or self._trial in ("", outcome.key) or outcome.key in self._held:
+        if self._merger is None or self._trial in ("", outcome.key) or outcome.output.artifact in self._held:
             return False
         del self._first_gists[outcome.key]
-        with (path := self._merger.new_path()).open("wb") as file:
-            file.writelines(self._archive(outcome))
-        self._held[outcome.key] = path
+        self._hold(outcome, self._merger)
         return True
+
+    def _hold(self, outcome: Outcome, merger: Merger) -> None:
+        with (path := merger.new_path()).open("wb") as file:
+            file.writelines(self._archive(outcome))
+        self._held[outcome.output.artifact] = path
 
     def _check_seen(self, planned: Planned, received: Received) -> None:
         """Reduces a result to what the item has changed and read. Raises FailedPrecondition if it has read another
@@ -199,7 +220,8 @@ class Collector:
         def is_change(written: Written) -> bool:
             if written.entry.kind is not Kind.DIRECTORY or written.parts in replaced:
                 return True
-            before = project.entry(paths.in_view(os.path.join(*written.parts)))
+            path = paths.in_view(os.path.join(*written.parts))
+            before = None if received.notes.seen.get(path) == facts.ABSENT else project.entry(path)
             return not (before and stat.S_ISDIR(before.mode) and not (before.mode ^ written.entry.mode) & 0o77)
 
         received.written = list(filter(is_change, received.written))

@@ -3,7 +3,7 @@
 A result from a lent node may change only its place: the working directory and the paths that the command names. No
 result changes the hidden files that exist. Items do not see each other's changes, so an item conflicts with one that
 comes before it in the inputs and changes what it has read or tested for. After such a conflict, the same
-command runs its items in order.
+command runs its items in order. `trial` finds the conflicts that an item's trace does not show.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from cloudless.batch.outputs.merge_journal import MergeJournal
 from cloudless.batch.outputs.path_states import ABSENT, DIRECTORY, has_state
 from cloudless.batch.outputs.received import Received, Written, listed_by, parts_of
 from cloudless.batch.outputs.transaction import Changes
+from cloudless.batch.outputs.trial import Trial
 from cloudless.batch.pages import Planned
 from cloudless.errors import FailedPrecondition
 
@@ -60,6 +61,7 @@ class Merger:
         self._seen_by: dict[str, Planned] = {}  # the last in the inputs
         self._listed, self._with_new_entries = set[str](), set[str]()  # directories
         self.ignores_listings = False  # an item has done the same with and without the files of others
+        self.trial = Trial(journal)
 
     def new_path(self) -> Path:
         """Returns an unused path at which a result can be received."""
@@ -74,10 +76,22 @@ class Merger:
             known.clear()
 
     def merge(
-        self, planned: Planned, received: Received, *, is_own: bool = False, prints: bool = False, depends: bool = False
+        self,
+        planned: Planned,
+        received: Received,
+        *,
+        is_own: bool = False,
+        prints: bool = False,
+        depends: bool = False,
+        is_last: bool = False,
     ) -> list[str]:
         """Applies an item's changes to the user's files, and returns warnings. `depends`: what it has seen of other
-        items matters to it. Raises FailedPrecondition before it has changed anything, BadArchive and OSError."""
+        items matters to it. `is_last`: it may go on trial. Raises FailedPrecondition before it has changed anything,
+        BadArchive and OSError."""
+        if self._journal.is_on_trial(planned.key):
+            if dependency := self.trial.dependency(received):
+                raise _refusal(ORDER, dependency)
+            self.ignores_listings = True
         seen = {paths.local(path): state for path, state in received.notes.seen.items()}
         plan = _Plan(seen={**self._journal.shared, **planned.given, **seen}, is_own=is_own)
         plan.is_networked = received.notes.is_networked
@@ -106,7 +120,7 @@ class Merger:
         for name, time_ns in received.notes.dated.items():
             self._check_place(path := _absolute(parts_of(name)), "", planned, plan)
             plan.dated[path] = time_ns
-        changed = [path for path, (before, after) in plan.states.items() if after not in (before, DIRECTORY)]
+        changed = [path for path, (before, after) in plan.states.items() if after != before]
         read = {path: state for path, state in seen.items() if path not in touched}
         self._check_order(planned, read, changed)
         listed, with_new_entries = listed_by(received), _with_new_entries(plan)
@@ -114,6 +128,8 @@ class Merger:
             self._check_no_later(planned, {*read, *changed}, changed, listed)
         if not self.ignores_listings and (both := listed & self._with_new_entries | with_new_entries & self._listed):
             raise _refusal(LISTED, f"items list {paths.shown(min(both))}/, in which others add or delete files")
+        if is_last and self._changed_by and not self.ignores_listings:
+            self.trial.begin(planned, received, self._with_new_entries)
         printed, saw = (
             prints and batches.STDOUT in received.streams,
             self._journal.journal.note_read(received, self._project.is_visible),

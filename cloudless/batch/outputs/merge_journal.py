@@ -39,6 +39,7 @@ class _Line(Line, omit_defaults=True):
     given: dict[str, str] = {}
     wrote: dict[str, tuple[str, str]] = {}
     conflicted: str = ""  # an item that depends on another, or the other on it; the line has nothing else
+    on_trial: str = ""  # an item's key; `given` has its first gist, which is to clear the merges since `time_ns`
     time_ns: int = 0  # tells equal merges apart
 
 
@@ -62,6 +63,9 @@ class MergeJournal:
         self.writes: dict[str, Write] = {}
         self.shared: Mapping[str, str] = {}
         self.conflicted: set[str] = set()
+        self.unverified: set[str] = set()  # the merged items that a trial has yet to clear
+        self.first_gist: Mapping[str, str] = {}  # of the item on trial
+        self._on_trial, self._opened_ns = "", time.time_ns()
         self._items: dict[str, _Line] = {}
         self._works: dict[str, _Line] = {}
         self._work = ""
@@ -100,6 +104,13 @@ class MergeJournal:
         if line.conflicted:
             self.conflicted.add(line.conflicted)
             return
+        if line.on_trial:  # an undo removes the lines of items, and so ends the trial
+            self._on_trial, self.first_gist = line.on_trial, line.given
+            self.unverified = {name for name, merged in self._items.items() if merged.time_ns >= line.time_ns}
+            return
+        self.unverified.discard(line.item)
+        if line.key == self._on_trial and line.item:
+            self.unverified.clear()
         (self._items if line.item else self._works)[line.item or line.work] = line
         for text, (before, after) in line.wrote.items():
             earlier = self.writes.get(path := decoded(text))
@@ -153,6 +164,13 @@ class MergeJournal:
 
     def note_conflict(self, item: str) -> None:
         self.journal.record([_Line(conflicted=item)], syncs=False)
+
+    def note_trial(self, key: str, gist: dict[str, str]) -> None:
+        self.journal.record([line := _Line(on_trial=key, given=gist, time_ns=self._opened_ns)])
+        self._learn(line)
+
+    def is_on_trial(self, key: str) -> bool:
+        return key == self._on_trial and bool(self.unverified)
 
     def lookers(self, path: str) -> list[str]:
         """Returns the merged items that have read the path, or tested for it."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import os
 import posixpath
 import re
@@ -13,7 +14,8 @@ from typing import BinaryIO, Final, NamedTuple
 
 from cloudless.archive import tarstream
 from cloudless.batch.core import artifacts, batch_files, batches
-from cloudless.batch.files import paths, trees
+from cloudless.batch.files import paths
+from cloudless.batch.outputs.path_states import encoded
 from cloudless.host import portable
 from cloudless.host.file_errors import writing
 
@@ -41,28 +43,44 @@ class Received:
     notes: batch_files.Notes = field(default_factory=batch_files.Notes)
 
 
-def gist_of(received: Received) -> object:
-    """Returns what two runs of an item have in common if they did the same. A binary file may record its time."""
+def gist_of(received: Received, *, without: re.Pattern[bytes] | None = None) -> dict[str, str]:
+    """Returns what two runs of an item have in common if they did the same: digests of its output, of the names that
+    it has changed, and of each text file. A binary file may record its time."""
+
+    def digest(lines: Iterable[bytes]) -> str:
+        whole = hashlib.sha256()
+        for line in lines:
+            whole.update(without.sub(b"", line) if without else line)
+        return whole.hexdigest()[:32]
 
     def content(path: Path | None) -> str:
         if path is None or not path.is_file():
             return ""
         with path.open("rb") as file:
-            return "" if b"\0" in file.read(2**16) else trees.digest_of(path)
+            is_binary = b"\0" in file.read(2**16)
+            file.seek(0)
+            return "" if is_binary else digest(iter(lambda: file.readline(2**20), b""))
 
     files = {
-        file.parts: content(file.content)
+        encoded(file.entry.path): content(file.content)
         for file in received.written
         if file.entry.kind is not tarstream.Kind.DIRECTORY
         and (file.entry.size or not os.path.lexists(os.path.join(*file.parts)))  # a second run may leave that alone
     }
-    return files, set(received.notes.deleted), content(received.streams.get(batches.STDOUT))
+    names = (*sorted(files), "", *sorted(set(map(encoded, received.notes.deleted))))
+    changed = digest(f"{name}\n".encode() for name in names)
+    return files | {"names": changed, batches.STDOUT: content(received.streams.get(batches.STDOUT))}
 
 
 def listed_by(received: Received) -> set[str]:
     """Returns the directories that an item has listed, without those in which Python has looked for its modules."""
     with_modules = {posixpath.dirname(path) for path in received.notes.seen if path.endswith(".py")}
-    return {paths.local(path) for path in received.notes.listed if path not in with_modules}
+    return {paths.local(path) for path in received.notes.listed if path not in with_modules and path[-2:] != "/."}
+
+
+def unwatched_by(received: Received) -> list[str]:
+    """Returns the directories that an item may have looked into unnoticed, if it is known to have used no network."""
+    return [paths.local(path[:-2]) for path in received.notes.listed if path[-2:] == "/."]
 
 
 def parts_of(name: str) -> tuple[str, ...]:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.runtime import batch_shell
-from cloudless.agent.steps.batches.views import watch
+from cloudless.agent.steps.batches.views import network, watch
 from cloudless.api.v1 import batch_pb2 as pb
 from cloudless.archive.tarstream import END, Entry, Kind, header, padding
 from cloudless.batch.files import access
@@ -98,11 +98,17 @@ async def test_only_what_an_item_opens_travels_and_its_result_says_what_it_saw(n
     assert len(seen[os.path.abspath("table")]) == 32
 
 
-async def test_a_listing_of_a_directory_that_the_item_has_made_is_noted(node):
+@pytest.mark.parametrize("is_networked", [False, True])
+async def test_a_directory_that_the_item_has_made_is_noted_if_it_was_listed_or_a_second_run_is_harmless(
+    node, monkeypatch, is_networked
+):
+    monkeypatch.setattr(network, "has_connected", lambda _: is_networked)
     script = "mkdir -p new/read new/unread; sleep 0.02; ls new/read; touch new/read/a; cp input new/unread # {}"
     async with node.agent(script):
         node.offer_file("input")
-        assert json.loads((await node.result())[1]["notes"])["listed"] == [os.path.abspath("new/read")]
+        listed = json.loads((await node.result())[1]["notes"])["listed"]
+    is_mounted = (node.path / "queue1").exists()
+    assert listed == [f"{Path.cwd()}/{name}" for name in ("new/read", *["new/."] * (is_mounted and not is_networked))]
 
 
 async def test_items_that_run_at_once_do_not_see_each_others_files(node):

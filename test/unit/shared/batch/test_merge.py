@@ -57,20 +57,22 @@ class Call:
     def close(self):
         self.journal.close()
 
-    def merge(self, item, files=(), *, links=(), deleted=(), mode=0o644, seen=(), is_own=False):
-        """The item has looked up the names in `seen`, and the files that it writes."""
-        names = [*seen, *(name.removeprefix("files/") for name in files if name.startswith("files/"))]
+    def merge(self, item, files=(), *, links=(), deleted=(), mode=0o644, seen=(), made=(), listed=(), **options):
+        """The item has looked up the names in `seen`, and the files and directories that it makes."""
+        names = [*seen, *made, *(name.removeprefix("files/") for name in files if name.startswith("files/"))]
         item = planned(item) if isinstance(item, str) else item
         entries = {path: self.project.entry(path) for path in map(os.path.abspath, names) if path not in item.given}
         notes = Notes(
             deleted=list(deleted), seen={path: entry.stamp if entry else "" for path, entry in entries.items()}
         )
+        notes.listed = [f"{Path.cwd()}{name}" for name in (*listed, *(f"/{name}/." for name in made))]
         pieces = [header(Entry(name, Kind.SYMLINK, target=target)) for name, target in links]
+        pieces += [header(Entry(f"files/{name}", Kind.DIRECTORY, 0o755)) for name in made]
         for name, data in {**dict(files), "notes": notes.encode().decode()}.items():
             pieces += [header(Entry(name, Kind.FILE, mode, len(data))), data.encode(), padding(len(data))]
         received = receive([*pieces, END], self.merger.new_path())
         received.read = {os.path.abspath(name): notes.seen[os.path.abspath(name)] for name in seen}
-        return self.merger.merge(item, received, is_own=is_own)
+        return self.merger.merge(item, received, **options)
 
 
 def refusal(call, *arguments, **options):
@@ -134,6 +136,66 @@ def test_an_item_may_look_at_what_a_later_one_changes():
         call.merge("b", deleted=["files/b"])
         call.merge("a", {"files/a": "b was there"}, seen="b")
     assert tree() == {"a": "b was there", "mine": "mine"}
+
+
+@pytest.mark.parametrize("order", ["ab", "ba"])
+def test_a_test_for_a_directory_that_an_earlier_item_makes_is_a_conflict(order):
+    results = {"a": {"made": ["out"]}, "b": {"seen": ["out"]}}
+    with closing(Call()) as call:
+        call.merge(order[0], **results[order[0]])
+        assert refusal(call, order[1], **results[order[1]]) == "ItemsInConflict"
+
+
+def begin_trial(call, first):
+    call.merge("a", {"files/out/a": "1"}, made=["out"])
+    assert refusal(call, "b", first, made=["out"], is_last=True) == "TrialDue"
+    call.project.renew()
+
+
+@pytest.mark.parametrize(
+    "runs",
+    [
+        ["same"],
+        ["took 0.31 s, until 12:00:59 on server", "took 12 s, until 12:01:00 on laptop"],
+        ["\0time", "\0other time"],
+        ["drew 1", "drew 2", "drew 2", "drew 3"],
+    ],
+)
+def test_a_trial_clears_items_that_differ_only_by_time_place_or_chance(runs):
+    with closing(Call()) as call:
+        call.merger.trial.nodes = {"server", "laptop"}
+        begin_trial(call, {"files/out/b": runs[0]})
+        for text in runs[1:-1]:
+            assert refusal(call, "b", {"files/out/b": text}) == "TrialUnconfirmed"
+        call.merge("b", {"files/out/b": runs[-1]}, seen=["out/a"], listed=["/out"])
+        assert not call.journal.unverified
+
+
+@pytest.mark.parametrize("first", [{"stdout": "created"}, {"files/out/b": "0"}, {"files/out/b.first": "1"}])
+def test_a_difference_that_a_trial_repeats_is_a_conflict_until_the_undo(first):
+    with closing(Call()) as call:
+        begin_trial(call, {"files/out/b": "1"} | first)
+    with closing(Call()) as call:
+        reasons = [refusal(call, "b", {"files/out/b": "1"}) for _ in range(3)]
+    assert reasons == ["TrialUnconfirmed", "TrialUnconfirmed", "ItemsInConflict"]
+    merge_log.undo()
+    with closing(Call()) as call:
+        call.merge("a", {"files/out/a": "1"}, made=["out"])
+        call.merge("b", {"files/out/b": "1"})
+
+
+def test_an_item_on_trial_may_not_test_for_the_file_of_another():
+    with closing(Call()) as call:
+        begin_trial(call, {"files/out/b": "\0"})
+        assert refusal(call, "b", {"files/out/b": "\0"}, seen=["out/a"]) == "ItemsInConflict"
+
+
+def test_a_script_goes_on_trial_only_if_others_add_files_to_its_directory():
+    python = {"seen": ["job.py"], "listed": ["", "/."], "is_last": True}
+    with closing(Call()) as call:
+        call.merge("a", {"files/a": "edited"}, **python)
+        call.merge("b", {"files/b.out": "1"}, made=["own"], **python)
+        assert refusal(call, "mine", {"files/mine.out": "1"}, **python) == "TrialDue"
 
 
 def test_nodes_still_get_the_files_as_they_were():
