@@ -25,7 +25,13 @@ from cloudless.wording import listed
 
 FAILURE_FILES_BYTES_MAX: Final = 64 * 2**20  # each attempt sends them
 _TEXT_BYTES_MAX: Final = 16 * 2**20
-_STRAYS_MAX: Final = 5
+# Caches, and what well-known programs keep for themselves. Any other file that stays on the node may be a result.
+_DISPENSABLE: Final = re.compile(
+    r"(?i)caches?(?![a-z])|^/var/lib/texmf/|^~/\.(config/|local/(share|state)/)?"
+    r"(matplotlib|fontconfig|(image|graphics)?magick|npm|node-gyp|configstore|r|rhistory|keras|ultralytics|astropy|nv"
+    r"|triton|ipython|jupyter|python_history|java|go/telemetry|texlive\d*|libreoffice|inkscape|gimp|blender|calibre"
+    r"|chromium|google-chrome|mozilla|pki|dbus|dconf|pulse|parallel|wget-hsts|lesshst|ssh/known_hosts(\.old)?)(/|$)"
+)
 _KINDS: Final = {
     stat.S_IFREG: tarstream.Kind.FILE,
     stat.S_IFDIR: tarstream.Kind.DIRECTORY,
@@ -62,17 +68,17 @@ class Packing:
             list(trace.deleted),
         )
         changes.notes.is_networked, changes.notes.closed_ports = trace.is_networked, trace.closed_ports
+        unreturned = [path for path in deleted if not self._is_returned(path)]
         with entered(place, WORK) as work:
             for path, status in walk(work):
                 if not self._is_returned(path):
-                    if stat.S_ISREG(status.st_mode) and "cache" not in path.lower():
-                        changes.notes.strays.append(path.replace(self.layout.home, "~", 1))
+                    unreturned += [path] if self._is_changed_file(path, status) else []
                 elif stat.S_ISCHR(status.st_mode):  # an overlay's mark for what was deleted
                     deleted.append(path)
                 else:
                     with entered(work, *path.split("/")[1:-1]) as directory:
                         deleted += [path] if self._add(changes, directory, path, status) else []
-        del changes.notes.strays[_STRAYS_MAX:]
+        changes.notes.strays = self._strays_among(unreturned)
         if self.view is None and not trace.is_networked:  # only a mounted view knows that a second run is harmless
             changes.notes.listed += (f"{path}/." for path in _unwatched(changes))
         changes.notes.deleted = [self._name(path) for path in deleted if self._is_returned(path)]
@@ -97,6 +103,19 @@ class Packing:
                     if not is_same_time(status.st_mtime_ns, before.mtime_ns):
                         changes.notes.dated[self._name(path)] = status.st_mtime_ns
         return before is not None and stat.S_ISDIR(before.mode)
+
+    def _is_changed_file(self, path: str, status: os.stat_result) -> bool:
+        """An overlay also has the files that were only opened for writing."""
+        before = self.entry_of(path) or Entry(0)
+        is_alike = (before.mode, before.size) == (status.st_mode, status.st_size)
+        is_file = stat.S_IFMT(status.st_mode) in (stat.S_IFREG, stat.S_IFLNK, stat.S_IFCHR)
+        return is_file and not (is_alike and is_same_time(status.st_mtime_ns, before.mtime_ns))
+
+    def _strays_among(self, paths: list[str]) -> list[str]:
+        home, caches = self.layout.home, (facts.ADDED, *self.layout.models.values())
+        kept = (path for path in paths if not any(is_below(path, cache) for cache in caches))
+        shown = (f"~{path.removeprefix(home)}" if path.startswith(f"{home}/") else path for path in kept)
+        return [path for path in shown if not _DISPENSABLE.search(path)]
 
     def _name(self, path: str) -> str:
         return batch_files.entry_name(path.lstrip("/"), self.each.directory.lstrip("/"))

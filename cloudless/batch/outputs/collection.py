@@ -52,6 +52,7 @@ _NOT_ABOUT_A_NODE: Final = (
     merge.CONFLICT,
     merge.ORDER,
     merge.OUTSIDE,
+    merge.LINKED,
     merge.SAME,
     merge.LISTED,
     CHANGED,
@@ -244,10 +245,11 @@ class Collector:
         if port := next(filter(self._has_server_at, notes.closed_ports[:_PORTS_MAX]), ""):
             what = f"it called localhost:{port}, which is its node and not this computer; use this computer's address"
             raise FailedPrecondition(what, reason=NOT_COLLECTED)
-        if notes.strays:
-            what = f"{listed(notes.strays)} changed on its node, where nothing collects files"
-            if not received.written and (self._merger or batches.STDOUT not in received.streams):
-                raise FailedPrecondition(what, reason=NOT_COLLECTED)
+        if strays := [path for path in notes.strays if self._project.is_visible(os.path.expanduser(path))]:
+            what = f"{listed(strays, 3)} changed on its node, where nothing collects files"
+            if self._merger is not None or not (received.written or batches.STDOUT in received.streams):
+                remedy = "write results elsewhere, or hide a program's own settings with --exclude"
+                raise FailedPrecondition(f"{what}; {remedy}", reason=NOT_COLLECTED)
             self._warn(planned, [what])
         if notes.incomplete:
             name = "/".join(parts_of(notes.incomplete[0]))

@@ -11,6 +11,7 @@ from __future__ import annotations
 import os
 import re
 import stat
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -37,6 +38,7 @@ ORDER: Final = "ItemsInConflict"
 SAME: Final = "SameFile"  # only with that file present does it show whether the item replaces it or appends
 LISTED: Final = "ListedDirectory"  # only a second run shows whether the files of other items matter to it
 OUTSIDE: Final = "OutsideProject"
+LINKED: Final = "HardLinked"
 BETWEEN_ITEMS: Final = (ORDER, SAME, LISTED)
 
 
@@ -61,6 +63,7 @@ class Merger:
         self._seen_by: dict[str, Planned] = {}  # the last in the inputs
         self._listed, self._with_new_entries = set[str](), set[str]()  # directories
         self.ignores_listings = False  # an item has done the same with and without the files of others
+        self._kept_links = Counter[str]()  # to the files that only got a new date, for the undo
         self.trial = Trial(journal)
 
     def new_path(self) -> Path:
@@ -128,7 +131,7 @@ class Merger:
             self._check_no_later(planned, {*read, *changed}, changed, listed)
         if not self.ignores_listings and (both := listed & self._with_new_entries | with_new_entries & self._listed):
             raise _refusal(LISTED, f"items list {paths.shown(min(both))}/, in which others add or delete files")
-        if is_last and self._changed_by and not self.ignores_listings:
+        if is_last and not self.ignores_listings:
             self.trial.begin(planned, received, self._with_new_entries)
         printed, saw = (
             prints and batches.STDOUT in received.streams,
@@ -136,6 +139,7 @@ class Merger:
         )
         self._journal.keep_output(planned.item.name, received.streams[batches.STDOUT] if printed else None)
         plan.warnings += self._journal.apply(planned, plan, printed=printed, saw=saw, preserving=self._project.preserve)
+        self._kept_links.update(plan.dated.keys())
         self._listed |= listed
         self._with_new_entries |= with_new_entries
         self._changed_by |= dict.fromkeys(changed, planned)
@@ -256,10 +260,9 @@ class Merger:
                 return False
             if self._existing == "refuse":
                 raise _refusal(EXISTS, f"it {'deleted' if after == ABSENT else 'changed'} {shown}, which you have")
-        if now not in (ABSENT, DIRECTORY, after) and after != ABSENT and os.lstat(path).st_nlink > 1:
-            if self._existing != "overwrite":
-                raise _refusal(EXISTS, f"it changed {shown}, whose other hard links would keep the old content")
-            plan.warnings.append(f"{shown} is replaced, and its other hard links are unchanged")
+        # A result does not say whether the item wrote in place, which changes all names, or replaced this one.
+        if now not in (ABSENT, DIRECTORY) and after != ABSENT and os.lstat(path).st_nlink > 1 + self._kept_links[path]:
+            raise _refusal(LINKED, f"it changed {shown}, which has other hard links; replace it with a copy first")
         plan.states[path] = plan.states.get(path, (now,))[0], after
         return True
 

@@ -166,7 +166,9 @@ class MergeJournal:
         self.journal.record([_Line(conflicted=item)], syncs=False)
 
     def note_trial(self, key: str, gist: dict[str, str]) -> None:
-        self.journal.record([line := _Line(on_trial=key, given=gist, time_ns=self._opened_ns)])
+        """Begins a trial for this call's merges, or without any, for the last one of an interrupted call."""
+        since_ns = min(self._opened_ns, max((line.time_ns for line in self._items.values()), default=0))
+        self.journal.record([line := _Line(on_trial=key, given=gist, time_ns=since_ns)])
         self._learn(line)
 
     def is_on_trial(self, key: str) -> bool:

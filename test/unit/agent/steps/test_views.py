@@ -261,6 +261,18 @@ async def test_a_file_among_the_settings_of_the_home_directory_is_reported(node)
         assert json.loads((await node.result())[1]["notes"])["strays"] == ["~/.config/a"]
 
 
+@only_mounted
+async def test_each_change_to_a_hidden_file_at_home_is_reported_but_not_what_programs_keep_for_themselves(node):
+    for name in (".gone", ".opened"):
+        (Path.home() / name).write_text("1")
+    own = ".config/matplotlib/a .npm/_logs/a .config/ImageMagick/a .fontconfig/a .local/share/R/a .tool/Cache/a"
+    script = f"cd; for f in {own} .npmrc .cached_sums; do mkdir -p $(dirname $f); echo >$f; done"
+    async with node.agent(f"{script}; rm .gone; ln -s a .link; cat <>.opened # {{}}"):
+        node.offer("a")
+        strays = json.loads((await node.result())[1]["notes"])["strays"]
+    assert sorted(strays) == ["~/.cached_sums", "~/.gone", "~/.link", "~/.npmrc"]
+
+
 async def test_a_failure_has_its_files_and_an_item_reads_its_block(node):
     node.offer("1", i=node.store([b"block"]))
     async with node.agent("cat >partial; exit 1 # {}"):

@@ -4,6 +4,7 @@ import os
 import shutil
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given
@@ -11,14 +12,18 @@ from hypothesis import strategies as st
 
 from cloudless.archive.tarstream import END, BadArchive, Entry, Kind, header, padding
 from cloudless.batch.core.batch_files import Notes, notes_of
+from cloudless.batch.core.batches import Output
 from cloudless.batch.files import named, trees, view
 from cloudless.batch.files.contents import Catalogue
 from cloudless.batch.items.inputs import Input
+from cloudless.batch.model import MapSummary, Observer
 from cloudless.batch.outputs import merge_log
+from cloudless.batch.outputs.collection import Collector
 from cloudless.batch.outputs.merge import Merger
 from cloudless.batch.outputs.merge_journal import MergeJournal
 from cloudless.batch.outputs.received import receive
 from cloudless.batch.pages import Planned
+from cloudless.batch.runs import Outcome
 from cloudless.errors import FailedPrecondition
 
 GOLDEN = Path(__file__).parents[3] / "golden" / "map-merge-journal-1.jsonl"
@@ -47,7 +52,10 @@ class Call:
     """One call of a command with --merge."""
 
     def __init__(self, *arguments, existing="refuse"):
-        self.journal, is_visible = MergeJournal(Path("../state")), view.Visibility(["excluded", "d/excluded"])
+        self.journal, is_visible = (
+            MergeJournal(Path("../state")),
+            view.Visibility(["excluded", "d/excluded", "../.excluded"]),
+        )
         sent = named.command_of(["tool", *arguments], (), (), is_visible).named
         shared = {path: trees.digest_of(path) for path in sent.files}
         self.journal.begin(str(shared), shared, "")
@@ -102,12 +110,35 @@ def test_another_file_of_the_user_changes_only_with_overwrite(change):
     assert tree().get("mine") != "mine"
 
 
-def test_a_file_with_other_hard_links_changes_only_with_overwrite():
+@pytest.mark.parametrize("existing", ["refuse", "overwrite"])
+def test_a_file_with_other_hard_links_can_be_deleted_but_gets_no_new_content_or_mode(existing):
     os.link("a", "twin")
+    with closing(Call(existing=existing)) as call:
+        assert refusal(call, "a", {"files/a": "edited"}) == "HardLinked"
+        assert refusal(call, "a", {"files/a": "a"}, mode=0o755) == "HardLinked"
+        call.merge("a", deleted=["files/a"])
+    assert tree()["twin"] == "a"
+
+
+def test_the_link_that_a_merge_keeps_for_an_undo_is_not_taken_for_the_users():
     with closing(Call()) as call:
-        assert refusal(call, "a", {"files/a": "edited"}) == "FileExists"
-    with closing(Call(existing="overwrite")) as call:
-        assert call.merge("a", {"files/a": "edited"}) == ["a is replaced, and its other hard links are unchanged"]
+        received = receive([], call.merger.new_path())
+        received.notes.dated["files/b"] = 10**18
+        call.merger.merge(planned("a"), received)
+        call.project.renew()
+        call.merge("b", {"files/b": "edited"})
+
+
+@pytest.mark.parametrize(("stray", "is_done"), [("~/.log", False), ("/etc/x", False), ("~/.excluded/state", True)])
+def test_an_item_fails_for_a_file_that_stays_on_its_node_unless_that_is_excluded(stray, is_done):
+    notes, summary = Notes(strays=[stray]).encode(), MapSummary("batch", 1)
+    pieces = [header(Entry("files/new", Kind.FILE, 0o644)), header(Entry("notes", Kind.FILE, size=len(notes))), notes]
+    with closing(Call()) as call:
+        collector = Collector(Mock(), None, call.merger, summary, Observer(), project=call.project, own_nodes=())
+        with closing(collector):
+            collector._archive = lambda _: [*pieces, padding(len(notes)), END]
+            collector.succeeded([(planned("a"), Outcome("key", Output()))])
+    assert (Path("new").exists(), not summary.failed) == (is_done, is_done)
 
 
 def test_two_items_that_write_to_one_path_conflict_until_the_later_one_has_seen_the_file():
@@ -182,6 +213,15 @@ def test_a_difference_that_a_trial_repeats_is_a_conflict_until_the_undo(first):
     with closing(Call()) as call:
         call.merge("a", {"files/out/a": "1"}, made=["out"])
         call.merge("b", {"files/out/b": "1"})
+
+
+def test_the_only_item_that_an_interrupted_call_has_left_goes_on_trial():
+    with closing(Call()) as call:
+        call.merge("a", {"files/out/a": "1"}, made=["out"])
+    with closing(Call()) as later:
+        later.project.entry = call.project.entry  # the item has run before the interrupt
+        assert refusal(later, "b", made=["out"], is_last=True) == "TrialDue"
+        assert later.journal.unverified == {"a"}
 
 
 def test_an_item_on_trial_may_not_test_for_the_file_of_another():
