@@ -50,7 +50,8 @@ class Watch:
             if mask & inotify.OVERFLOW:
                 self.is_complete = False
             elif mask & _ACCESSED:
-                self.listed.update([self._directories[watch]] if not name and watch in self._directories else [])
+                if mask & _IS_DIRECTORY and watch in self._directories:  # with a name, it may be a new one
+                    self.listed.add(posixpath.normpath(posixpath.join(self._directories[watch], name)))
             elif watch in self._directories and name:
                 path = posixpath.join(self._directories[watch], name)
                 if not mask & _OPENED:
@@ -73,8 +74,8 @@ def shows_reads(directory: Path) -> bool:
 
 
 def was_listed(parent: int, name: str) -> bool:
-    """Returns whether a directory was read since it was made, which no server or watch sees of an item's own. Before
-    Linux 6.13, the time of access misses a listing within the same tick of the clock."""
+    """Returns whether a directory was read since it was made, which no server sees of an item's own, and a watch only
+    of the topmost. Before Linux 6.13, the time of access misses a listing within the same tick of the clock."""
     found = ctypes.create_string_buffer(256)
     if not hasattr(linux.libc, "statx") or linux.libc.statx(parent, os.fsencode(name), _NO_FOLLOW, _TIMES, found):
         return False

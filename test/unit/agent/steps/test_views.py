@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.runtime import batch_shell
-from cloudless.agent.steps.batches.views import network, watch
+from cloudless.agent.steps.batches.views import network, tree, watch
 from cloudless.api.v1 import batch_pb2 as pb
 from cloudless.archive.tarstream import END, Entry, Kind, header, padding
 from cloudless.batch.files import access
@@ -109,6 +109,14 @@ async def test_a_directory_that_the_item_has_made_is_noted_if_it_was_listed_or_a
         listed = json.loads((await node.result())[1]["notes"])["listed"]
     is_mounted = (node.path / "queue1").exists()
     assert listed == [f"{Path.cwd()}/{name}" for name in ("new/read", *["new/."] * (is_mounted and not is_networked))]
+
+
+@only_stand_ins
+async def test_a_listing_of_a_new_directory_is_noted_without_its_time_of_access(node, monkeypatch):
+    monkeypatch.setattr(tree, "was_listed", lambda *_: False)
+    async with node.agent("mkdir read unread; ls read # {}"):
+        node.offer("a")
+        assert json.loads((await node.result())[1]["notes"])["listed"] == [os.path.abspath("read")]
 
 
 async def test_items_that_run_at_once_do_not_see_each_others_files(node):
