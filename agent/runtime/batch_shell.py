@@ -38,6 +38,7 @@ USER: Final = "user"  # an empty file of the loop, whose owner is the user that 
 VIEW: Final = "view"  # with the number of a slot, the directory of its stand-ins
 LOOKUPS: Final = "lookups"  # a pipe with the paths that items look up, if the runtime can tell
 ANSWERS: Final = "answers"  # a pipe with the numbers of the lookups that may go on
+CONNECTED: Final = "/dev/tcp/"  # among the lookups, a connection; a port of localhost follows, as in bash
 STRAYS: Final = "strays"
 INTERRUPTED: Final = "interrupted"  # the status of an item that ran when the container ended
 
@@ -184,9 +185,10 @@ def _make_pipe(directory: int, name: str) -> None:
 
 
 def own_paths(seen_at: str) -> list[str]:
-    """Returns how those paths begin that are the node's in any view: the system's, Python's and the batch's own."""
+    """Returns how those paths begin that are the node's in any view: the kernel's, Python's and the batch's own."""
     names = ("packages", "programs", "world", "cache", "bin", *(f"i{digit}" for digit in range(10)))
-    system = ("/proc", "/dev", "/sys", "/usr", "/etc", "/lib", "/bin", sys.base_prefix)
+    python = sysconfig.get_path("stdlib") if sys.base_prefix in ("/usr", "/usr/local") else sys.base_prefix
+    system = ("/proc", "/dev", "/sys", "/lib", "/bin", "/usr/lib/locale", python)
     return [*(f"{seen_at}/{name}" for name in names), *(f"{path}/" for path in system)]
 
 

@@ -8,6 +8,7 @@ The launch record selects what it does:
     sockets    directories below which the program may connect to Unix sockets; all others are refused
     loopback   `ADDRESS:BELOW:OFFSET`: listeners move to this address, and ports below BELOW rise by OFFSET
     lookups    a pipe that gets each path that the program looks up, unless it begins as one in `unreported`
+    connected  the path that the pipe gets for a TCP connection, followed by the port if that is one of localhost
     views      how those paths begin whose file may be still to come; a call for one waits for its id in `answers`
 
 Arguments are copied once, and the broker acts on its copy, because another thread may change the program's memory. A
@@ -173,6 +174,8 @@ class _Broker:
         )
         self._answers = _open_pipe(one(record, "answers")) if self._lookups else -1
         self._pipe = _open_pipe(one(record, "lookups")) if self._answers >= 0 else -1
+        self._connect_call = int(one(record, "connect_call", "-1"))
+        self._connected = os.fsencode(one(record, "connected"))
         self._held: dict[int, _Call] = {}
 
     def run(self) -> None:
@@ -192,6 +195,8 @@ class _Broker:
             except OSError:  # the caller was interrupted
                 continue
             call = _Call(self._listener, notification)
+            if call.number == self._connect_call:
+                self._report_connection(call)
             if call.number in self._lookups and self._report(call, self._lookups[call.number]):
                 self._held[call.id] = call
             else:
@@ -233,6 +238,20 @@ class _Broker:
         except OSError, ValueError, OverflowError:  # the call itself fails for a bad descriptor or address
             return False
         return waits
+
+    def _report_connection(self, call: _Call) -> None:
+        try:
+            address, socket = call.address(), call.socket()
+            try:
+                end = _internet(socket, address) if socket.type == _socket.SOCK_STREAM else None
+            finally:
+                socket.close()
+            if end is not None:
+                host, port = end
+                is_local = host in (_ANY4, _ANY6, _LOCAL6) or (len(host) == 4 and host[0] == 127)
+                os.write(self._pipe, b"0 0 %s%s\0" % (self._connected, b"%d" % port if is_local else b""))
+        except OSError, ValueError, OverflowError:  # the call itself fails for a bad descriptor or address
+            return
 
     def _perform(self, name: str, call: _Call) -> int | None:
         """Performs a call other than connect, and returns its result; None leaves it to the kernel."""

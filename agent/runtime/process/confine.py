@@ -340,6 +340,7 @@ def broker_fields(
         fields["lookups"] = str(folder.work / batch_shell.LOOKUPS)
         fields["answers"] = str(folder.work / batch_shell.ANSWERS)
         fields["views"] = f"{home_of(folder, confinement)}/{batch_shell.VIEW}"
+        fields["connected"] = batch_shell.CONNECTED
         fields["unreported"] = batch_shell.own_paths(home_of(folder, confinement))
     if confinement.brokered:
         code = seccomp.program(confinement.arch, unix_sockets=False, unix_streams=True)

@@ -229,7 +229,8 @@ def broker_fields(arch: str, calls: Iterable[str], *, reports: bool = False) -> 
     notify, allow = (_RETURN, 0, 0, _NOTIFY), (_RETURN, 0, 0, _ALLOW)
     code = [(_LOAD, 0, 0, _NUMBER_AT)]  # the other filter refuses foreign architectures
     reported = {name: columns[column] for name, columns in LOOKUPS.items() if reports and columns[column] >= 0}
-    for number in reported.values():
+    connect = [BROKERED["connect"][column]] if reports else []
+    for number in (*reported.values(), *connect):
         code += [(_EQUAL, 0, 1, number), notify]
     for name, number in numbers.items():
         then = [notify]
@@ -245,6 +246,7 @@ def broker_fields(arch: str, calls: Iterable[str], *, reports: bool = False) -> 
         "broker_call": [f"{name}:{number}" for name, number in numbers.items()],
         # With the argument that has the path. Before it, there may be a directory.
         "lookup_call": [f"{number}:{int(name.startswith(_WITH_DIRECTORY))}" for name, number in reported.items()],
+        "connect_call": list(map(str, connect)),
         "content_call": [str(number) for name, number in reported.items() if name.startswith(("open", "exec", "rena"))],
     }
 

@@ -1,24 +1,32 @@
-"""Finds what an item with stand-ins has missed beyond its copy of the project.
+"""Finds what an item with stand-ins has missed beyond its copy of the project: files, the system, and servers.
 
 Where the node reports lookups, the client is asked whether the user has those paths. Elsewhere, only the text of the
 files that the item has read can tell.
 """
 
+import functools
 import os
 import posixpath
 import re
 import stat
 import sys
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
+from cloudless.agent.runtime import step_variables
+from cloudless.agent.runtime.batch_shell import CONNECTED
+from cloudless.agent.steps.batches.views import system
+from cloudless.agent.steps.batches.views.base import CLOSED, NETWORKED
 from cloudless.agent.steps.batches.views.lookups import Looked
 from cloudless.agent.steps.batches.views.source import Refused, Source
 from cloudless.batch.core.batch_files import NO_TRUE_VIEW
 from cloudless.batch.core.facts import Entry, Layout, Refusal, is_below
+from cloudless.machine import network_identity, system_identity
 
 _SCRIPT_BYTES_MAX: Final = 2**20
+_PORT: Final = re.compile(r"[0-9]{1,5}")
+_LOCAL_PORT: Final = re.compile(r"(?:localhost|127\.0\.0\.1)(?::|['\"], *)([0-9]{2,5})\b")
 
 
 class Beyond:
@@ -29,6 +37,29 @@ class Beyond:
         self._places = tuple(f"{place}/" for place in (*layout.places, *layout.required))
         self._copied: set[str] = set()
         self._texts: dict[str, list[str]] = {}  # by digest: the paths that a content names
+        is_process = seen_at != step_variables.MOUNT_PATH
+        self._has_localhost = is_process and bool(own := network_identity()) and own == layout.network_identity
+        self._has_system = is_process and os.path.isdir("/usr") and system_identity() == layout.system_identity
+        self._missed_on_node = functools.lru_cache(4096)(
+            functools.partial(system.missed_on_node, layout, is_process=is_process)
+        )
+
+    def matters(self, path: str) -> bool:
+        """Returns whether the lookup of a path on the node belongs into an item's trace."""
+        return self.is_users(path) or path.startswith(CONNECTED) or any(self.of_system([path]))
+
+    def of_system(self, on_node: Collection[str]) -> Iterator[Refusal]:
+        """Yields a refusal for each name in the user's /usr and /etc that an item has missed."""
+        if not self._has_system:
+            yield from map(system.missing, sorted(set(filter(None, map(self._missed_on_node, on_node)))))
+
+    def connections(self, on_node: Collection[str]) -> Iterator[tuple[str, str]]:
+        """Yields the states of a trace for an item's connections. A server of the node is not the user's either."""
+        ports = [path.removeprefix(CONNECTED) for path in on_node if path.startswith(CONNECTED)]
+        if ports:
+            yield "", NETWORKED
+        if not self._has_localhost:  # the client tries only the first, and the kernel hands out the high ones
+            yield from ((str(port), CLOSED) for port in sorted(map(int, filter(_PORT.fullmatch, ports))))
 
     def is_users(self, path: str) -> bool:
         """Returns whether a path on the node may mean one of the user's, and does not just lead to the batch's own."""
@@ -89,12 +120,13 @@ class Beyond:
         self._copied = set(self._source.known.listings)
 
     def named_in(self, files: Mapping[str, Path]) -> Looked:
-        """Returns the paths that stand in small text files, as if the item had looked them up. It blocks."""
+        """Returns the paths and ports that stand in small text files, as if the item had looked them up. It blocks."""
         looked, layout = Looked(set(), set()), self._layout
         for path, content in files.items():
             if content.name not in self._texts and content.exists() and content.stat().st_size <= _SCRIPT_BYTES_MAX:
                 code = "" if "\0" in (text := os.fsdecode(content.read_bytes())) else re.sub(r"(?m)^\s*#.*", "", text)
                 self._texts[content.name] = re.findall(r"(?<![\w./:}])(?:~|\.\.)?/[\w.][^\s'\"`;,)$]*", code)[:100]
+                self._texts[content.name] += (CONNECTED + port for port in _LOCAL_PORT.findall(code)[:100])
             for word in self._texts.get(content.name, ()):
                 if word[0] == "/":
                     looked.on_node.add(posixpath.normpath(word))

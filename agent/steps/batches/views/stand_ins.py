@@ -209,7 +209,7 @@ class StandInViews:
         (found := self._trees[slot].watch).read()
         looked = self._lookups.of(slot) if self._lookups else Looked(set(), set())
         has_looked = any(not is_below(self._each.directory, path) for path in looked.in_view)
-        has_looked = has_looked or any(map(self._beyond.is_users, looked.on_node))
+        has_looked = has_looked or any(map(self._beyond.matters, looked.on_node))
         return found.is_complete and not (found.opened or found.changed or found.listed or has_looked)
 
     async def leave(self, slot: int, item: str, given: Collection[str]) -> bool:
@@ -237,6 +237,7 @@ class StandInViews:
             missed = await self._beyond.missed(looked, use.listed & tree.entries.keys(), tree.entries)
         except Refused as error:
             refusals.append(error.refusal)
+        refusals += self._beyond.of_system(looked.on_node)  # last, because a missing program can be sent instead
         self._found |= missed
         if self._each.at_most_once:
             needed = [*lacking, *(path for path, entry in missed.items() if not stat.S_ISDIR(entry.mode))]
@@ -275,6 +276,7 @@ class StandInViews:
         states += ((path, tree.filled[path]) for path in use.opened & tree.filled.keys())
         states += ((path, DELETED) for path in use.deleted)
         states += ((path, LISTED) for path in use.listed)
+        states += self._beyond.connections(looked.on_node)
         states += (("", refused(refusal)) for refusal in refusals)
         with entered(self._root, item) as place:
             remove(place, WORK)
