@@ -16,8 +16,8 @@ from xdist.scheduler.loadgroup import LoadGroupScheduling
 
 _GIB: Final = 2**30
 _WORKERS_MAX: Final = 16  # each worker collects all tests, and with more the longest file decides the time anyway
-# Each takes minutes in one worker, so the others would wait for it if it started late.
-_LONGEST: Final = ("browser", "containerd-fabric", "chaos", "dags", "compose-day2", "test/smoke")
+# Each takes minutes in one worker, so the others would wait for it if it started late. The longest is first.
+_LONGEST: Final = ("map", "browser", "containerd-fabric", "chaos", "dags", "compose-day2", "test/smoke")
 # Many short files, which keep every worker busy until the end.
 _LAST: Final = "test/unit"
 
@@ -74,7 +74,8 @@ def rank(item: pytest.Item) -> tuple[int, int]:
     name = scope(item)
     if name.startswith(_LAST):
         return 2, 0
-    return 0 if name.startswith(_LONGEST) else 1, zlib.crc32(name.encode())
+    places = (place for place, prefix in enumerate(_LONGEST) if name.startswith(prefix))
+    return next(((0, place) for place in places), (1, zlib.crc32(name.encode())))
 
 
 def shard(items: list[pytest.Item], number: int, count: int) -> list[pytest.Item]:
