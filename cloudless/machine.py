@@ -64,6 +64,14 @@ def is_network_directory(directory: Path, mount_table: Path = Path("/proc/self/m
     return types.get(nearest) in _NETWORK_FILE_SYSTEMS
 
 
+def network_identity() -> str:
+    """Returns a value that is equal only for processes which have the same localhost, or "" if that is unknown."""
+    try:
+        return f"{machine_id()} {os.readlink('/proc/self/ns/net')}"
+    except OSError:
+        return ""
+
+
 def system_identity() -> str:
     """Returns a value that is equal only for processes which see the same installed programs. Raises OSError."""
     status = os.stat("/usr")

@@ -16,9 +16,8 @@ from cloudless.batch.core import batches
 from cloudless.batch.core.invocation import Invoker
 from cloudless.batch.driver import Driver
 from cloudless.batch.files import layout, named, paths, trees, view
-from cloudless.batch.files.access import SCRIPT_BYTES_MAX, variables_in
 from cloudless.batch.files.answers import Answers
-from cloudless.batch.files.contents import Catalogue
+from cloudless.batch.files.contents import Catalogue, Content, Extent
 from cloudless.batch.files.project import Project
 from cloudless.batch.inbox import Inbox
 from cloudless.batch.items.inputs import Given, Input, inputs_of, relative_path
@@ -31,12 +30,12 @@ from cloudless.batch.outputs.printing import Printer
 from cloudless.batch.outputs.results import Results
 from cloudless.batch.planning import Planner, digest
 from cloudless.batch.remote import Remote
-from cloudless.batch.software import calls, packages
+from cloudless.batch.software import calls, packages, variables
 from cloudless.batch.transfer.supply import Supply
 from cloudless.core.batch import BATCH_LABEL
 from cloudless.core.nodes.own_machines import OWN_SELECTOR
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
-from cloudless.wording import counted, listed
+from cloudless.wording import counted
 
 
 def run(
@@ -81,12 +80,13 @@ def run(
             requirements = (requirements or packages.Requirements(None, None))._replace(needs_system=True)
         items = [_within_view(item, project, options) for item in items]
         shared = {path: digest_of(path) for path in sent.named.files if project.is_users(paths.in_view(path))}
-        variables = _variables_read(sent.words, shared, options)
+        contents = (Content((Extent(path, 0, os.path.getsize(path)),), shared[path]) for path in shared)
+        read = variables.in_command(sent.words, contents, world.withheld_names(options))
         behind = _requirement_file_digests(requirements)
         behind += revisions.changed(send, namespace, options, journal.directory if journal else None)
         listing, around = (
             requirements.text if requirements else None,
-            digest(world.settings(options), [os.fsencode(os.environ[name]) for name in variables]),
+            digest(world.settings(options), [os.fsencode(os.environ[name]) for name in read]),
         )
         whole = identity.Work(
             command=sent.words, options=options, files=shared, packages=(listing, behind), world=around
@@ -124,7 +124,7 @@ def run(
         stack.callback(supply.close)
         summary.traffic = remote.traffic
         own = own_nodes.settle(remote, observer, options.node_selector)
-        access.has_own, options = bool(own), _with_nodes_for(variables, options, has_own=bool(own))
+        access.has_own, options = bool(own), _with_nodes_for(read, options, has_own=bool(own))
         supply.answers = Answers(project, access, supply.add, world.withheld_names(options))
         submitter = submission.Submitter(
             remote,
@@ -236,30 +236,11 @@ def _within_view(item: Input, project: Project, options: MapOptions) -> Input:
     return item._replace(text=text)
 
 
-def _variables_read(words: Sequence[str], files: Iterable[str], options: MapOptions) -> list[str]:
-    """Returns the user's exported variables that the command, one of its small files or its programs may read."""
-    scripts = (Path(path).read_bytes() for path in files if os.path.getsize(path) <= SCRIPT_BYTES_MAX)
-    texts = (script.decode(errors="replace") for script in scripts if b"\0" not in script)
-    withheld = world.withheld_names(options)
-    # A program names its own after itself, such as SOX_OPTS.
-    prefixes = tuple(f"{call.name.upper()}_" for call in calls.of_command(words))
-    return sorted(
-        {
-            *variables_in("\n".join((*words, *texts)), withheld),
-            *(name for name in withheld if name.startswith(prefixes)),
-        }
-    )
-
-
-def _with_nodes_for(variables: Sequence[str], options: MapOptions, *, has_own: bool) -> MapOptions:
+def _with_nodes_for(read: Sequence[str], options: MapOptions, *, has_own: bool) -> MapOptions:
     """Keeps a command that reads the user's variables to the machines that get them. Raises FailedPrecondition."""
-    if variables and not has_own:
-        what = f"the command reads {listed(variables)}, which only your own machines get, and none can run it"
-        remedy = f'-e {variables[0]}="${variables[0]}" sends it to all nodes'
-        raise FailedPrecondition(what, reason="NoOwnNodes", remedy=remedy)
-    return (
-        dataclasses.replace(options, node_selector={**options.node_selector, **OWN_SELECTOR}) if variables else options
-    )
+    if read and not has_own:
+        raise variables.refusal("the command", read)
+    return dataclasses.replace(options, node_selector={**options.node_selector, **OWN_SELECTOR}) if read else options
 
 
 def _note_other_batch(send: Callable[[Call], object], namespace: str, name: str, observer: Observer) -> None:

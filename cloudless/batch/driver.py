@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import re
 import time
-from collections import Counter, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Sequence, Set
 from typing import Final
 
@@ -70,7 +70,8 @@ class Driver:
         self._next_round: list[str] = []  # items that run again when all others have ended, and see their results
         self._held: list[runs.Outcome] = []  # results that are taken again after that
         self._has_had_round: set[str] = set()
-        self._programs: dict[str, bool] = {}  # that items have lacked, and whether they could be added
+        # The programs and modules that items have lacked, by the failure's code, and whether they could be added.
+        self._added: dict[str, dict[str, bool]] = defaultdict(dict)
         self._has_system: bool | None = None  # None: no item has missed it
         self._pages: list[runs.Page] = []
         self._resubmitted: Counter[str] = Counter()
@@ -369,14 +370,18 @@ class Driver:
             if self._has_system is None:
                 self._has_system = self._submitter.add_system()
             return self._has_system
-        if outcome.code != batches.PROGRAM_MISSING:
+        adders = {
+            batches.PROGRAM_MISSING: self._submitter.add_programs,
+            batches.MODULE_MISSING: self._submitter.add_modules,
+        }
+        if outcome.code not in adders:
             return False
-        names = re.findall(r"it needs the program ([^;]+)", outcome.message)
-        if new := [name for name in names if name not in self._programs]:
-            self._programs |= dict.fromkeys(new, self._submitter.add_programs(new))
+        names, added = re.findall(r"it (?:needs|looks for) the \w+ ([^;]+)", outcome.message), self._added[outcome.code]
+        if new := [name for name in names if name not in added]:
+            added |= dict.fromkeys(new, adders[outcome.code](new))
         is_first = (attempt := f"{outcome.key} {names}") not in self._has_had_round
         self._has_had_round.add(attempt)
-        return is_first and any(self._programs.values())  # one package may have several
+        return is_first and any(added.values())  # one package may have several
 
     def _retire(self, page: runs.Page) -> None:
         """Stops tracking a run and deletes it, unless it has results for another command line's items."""

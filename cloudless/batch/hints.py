@@ -26,7 +26,8 @@ _BY_CODE: Final = {
     batch_files.FILE_NOT_SENT: "--exclude hides a file from items, and `cloudlessctl node own` makes a node your own",
     batches.SYSTEM_MISSING: "your own Linux machines with containers can show that file, if --include names it; "
     "`--with none` runs items without your system",
-    batch_files.NO_TRUE_VIEW: "a node with containers shows items all your files at their own paths",
+    batches.MODULE_MISSING: "`--with none` runs items without the packages that they only look for",
+    batch_files.NO_TRUE_VIEW: "your own machines with containers show items all your files at their own paths",
 }
 
 

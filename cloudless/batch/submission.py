@@ -2,26 +2,35 @@
 
 from __future__ import annotations
 
+import copy
+import functools
 import secrets
+import socket
 from collections.abc import Callable, Collection, Sequence
+from typing import TYPE_CHECKING
 
 from cloudless.api import rpc
-from cloudless.api.v1 import secret_pb2
+from cloudless.api.v1 import secret_pb2, types_pb2
 from cloudless.batch import definition, own_nodes, runs, world
 from cloudless.batch.core import batch_names
 from cloudless.batch.core.artifacts import SHARED_GROUP
-from cloudless.batch.core.facts import FOR_ALL, Facts
+from cloudless.batch.core.facts import FOR_ALL, MODULES, Facts
 from cloudless.batch.files import layout
 from cloudless.batch.model import MapOptions
 from cloudless.batch.remote import Remote
-from cloudless.batch.software import packages, wishes
+from cloudless.batch.software import packages, variables, wishes
 from cloudless.batch.software.calls import Call
 from cloudless.batch.transfer.supply import Supply
 from cloudless.core import batch_variables
+from cloudless.core.nodes.own_machines import is_own
 from cloudless.core.replacing import replace
 from cloudless.core.secret import OPAQUE
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import FailedPrecondition, InvalidArgument, PermissionDenied
+from cloudless.wording import listed
+
+if TYPE_CHECKING:
+    from cloudless.batch.software.environments import Environments
 
 
 class Submitter:
@@ -44,11 +53,17 @@ class Submitter:
     ) -> None:
         self._remote, self._each, self._files = remote, each, files
         self._requirements, self._options = requirements, options
-        self._bucket, self._activity, self._note = bucket, activity, note
+        self._bucket, self._activity = bucket, activity
+        self._note = functools.cache(note)  # each new definition would repeat the notes
         self._supply, self._pythons = supply, pythons
         self._prepared: tuple[BatchCommand, bytes] | None = None
         self._granted: set[str] = set()
-        self._uses_system = False
+        self._uses_system = self._needs_own_nodes = False
+        self._optional = None
+        if requirements and (users := requirements.users) and users.python:
+            from cloudless.batch.software.optional import OptionalPackages  # it is slow to import
+
+            self._optional = OptionalPackages(users.python, users.lines, requirements.text)
         self.is_defined = False
 
     def prepare(self) -> tuple[BatchCommand, bytes]:
@@ -70,6 +85,17 @@ class Submitter:
             return False
         wished = {wish.package: wish for wish in before.wishes} | new
         return self._tries(before._replace(wishes=tuple(sorted(wished.values())))) and new.keys() <= self._granted
+
+    def add_modules(self, names: Collection[str]) -> bool:
+        """Adds the user's packages that items have looked for, and returns False if that is not possible."""
+        if self._optional and self._optional.has(names):  # for an item that was sent before
+            return True
+        before = copy.copy(optional := self._optional)
+        if optional and self._requirements and optional.add(names) and self._tries(self._requirements):
+            optional.remember()
+            return True
+        self._optional = before
+        return False
 
     def add_system(self) -> bool:
         """Shows the user's system from the next `define` on, and returns False if no node can have it."""
@@ -122,18 +148,37 @@ class Submitter:
         built = environments.Environments(self._options, store=store, note=self._note, pythons=self._pythons)
         nodes = own_nodes.selected(self._remote, self._options.node_selector)
         platforms = targets.targets_of(map(hosts.features_of, nodes), self._options)
-        built.build(requirements, platforms, hosts.among(nodes, self._options))
+        wanted = self._optional.applied_to(requirements) if self._optional else requirements
+        built.build(wanted, platforms, hosts.among(nodes, self._options))
+        self._needs_own_nodes = built.uses_system or self._may_lack_variables(built, nodes)
         self._granted, self._uses_system = built.granted, built.uses_system
         python = self._pythons[0].words[0] if self._pythons else ""
-        variables = world.of_installations(self._options, python=python if built.uses_own_python else None)
-        self._supply.answers.project.show_system(layout.own_system(variables) if built.uses_system else None)
+        of_system = world.of_installations(self._options, python=python if built.uses_own_python else None)
+        project = self._supply.answers.project
+        project.show_system(layout.own_system(of_system) if built.uses_system else None)
+        project.layout.runs_python = bool(self._pythons) and not (built.uses_own_python or self._options.image)
+        project.lacking[MODULES] = self._optional.names if self._optional and built.has_users_packages else tuple
         return replace(
             each, packages=built.packages, programs=built.programs, env={**requirements.variables, **each.env}
         )
 
+    def _may_lack_variables(self, built: Environments, nodes: Sequence[types_pb2.Node]) -> bool:
+        """Returns whether compiled code must stay on the machines that get the user's variables. The search takes
+        seconds, so it is spared if the pool has no others. Raises FailedPrecondition if it has only those."""
+        if not (built.archives and (withheld := world.withheld_names(self._options))):
+            return False
+        if all(map(is_own, nodes)):
+            return True
+        if read := variables.in_archives(built.archives, withheld):
+            refusal = variables.refusal("a package or a program of the command", read)
+            if not any(map(is_own, nodes)):
+                raise refusal
+            self._note(f"note: only your own machines get items, because of {listed(read)}; {refusal.remedy}")
+        return bool(read)
+
     def _put_variables(self) -> None:
         """Stores the user's exported variables in the batch's secret, which is deleted with its workflow."""
-        data = world.secret_data(world.variables(self._options))
+        data = world.secret_data(world.variables(self._options)) | batch_variables.of_host(socket.gethostname())
         request = secret_pb2.PutSecretRequest(type=OPAQUE, data=data, audiences=[batch_variables.AUDIENCE])
         request.metadata.name = batch_variables.secret_of(self._remote.workflow)
         request.metadata.namespace = self._remote.namespace
@@ -143,7 +188,7 @@ class Submitter:
         """Stores the batch's workflow with this command. Raises FailedPrecondition if the fabric is too old for it."""
         remote = self._remote
         request = definition.request_of(
-            remote.namespace, remote.workflow, each, self._options, bucket=self._bucket, only_own=self._uses_system
+            remote.namespace, remote.workflow, each, self._options, bucket=self._bucket, only_own=self._needs_own_nodes
         )
         try:
             stored = remote.call(rpc.PutWorkflow, request).workflow

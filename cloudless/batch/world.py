@@ -31,7 +31,7 @@ _OF_THIS_MACHINE: Final = re.compile(
     |(WAYLAND_)?DISPLAY|XAUTHORITY|SESSION_MANAGER|DESKTOP_.*|WINDOWID|STY|TMUX.*|INVOCATION_ID|JOURNAL_STREAM
     |(SSH|SUDO|GPG|XDG|DBUS|GNOME|KDE|GTK|QT|SYSTEMD|XPC|VSCODE|ITERM|WSL2?|WT|TERMUX|ANDROID|HOMEBREW|NIX)_.*
     |(LD|DYLD|CLOUDLESS|_?CONDA|_CE|MAMBA|PIXI|PYENV|NVM|RBENV|ASDF|MISE)_.*|VIRTUAL_ENV.*
-    |PYTHON(HOME|USERBASE|DONTWRITEBYTECODE|PYCACHEPREFIX)
+    |PYTHON(HOME|STARTUP|USERBASE|DONTWRITEBYTECODE|PYCACHEPREFIX)
     |(JAVA|R|GEM|CUDA|MAGICK|HF|TORCH)_HOME|R_LIBS.*|GEM_PATH|GOROOT|PREFIX|(MAN|INFO|LOC|NLS|GCONV_)PATH|TZDIR
     |(CUDA|NVIDIA|ROCR|HIP)_VISIBLE_DEVICES|SSL_CERT_(FILE|DIR)|(REQUESTS|CURL)_CA_BUNDLE|PYTHONTZPATH
     |NODE_EXTRA_CA_CERTS|OPENSSL_CONF
@@ -49,8 +49,8 @@ _OF_INSTALLATIONS: Final = re.compile(
 _PYTHON_OF_IMAGE: Final = "/python/bin"
 # Python and the shell's tools, which every item has, change their output for these.
 _OF_TOOLS: Final = """
-    PYTHONHASHSEED PYTHONIOENCODING PYTHONOPTIMIZE PYTHONUTF8 SOURCE_DATE_EPOCH POSIXLY_CORRECT TIME_STYLE QUOTING_STYLE
-    BLOCK_SIZE BLOCKSIZE GZIP BZIP2 XZ_OPT XZ_DEFAULTS
+    PYTHONHASHSEED PYTHONIOENCODING PYTHONOPTIMIZE PYTHONUNBUFFERED PYTHONUTF8 SOURCE_DATE_EPOCH POSIXLY_CORRECT
+    TIME_STYLE QUOTING_STYLE BLOCK_SIZE BLOCKSIZE GZIP BZIP2 XZ_OPT XZ_DEFAULTS
 """
 _LOCAL_PROXY: Final = re.compile(r"(?i)\w+_proxy=(\w+://)?([^/]*@)?(localhost|127\.[0-9.]+|\[::1\])(:[0-9]+)?/?")
 _CREDENTIAL_NAME: Final = re.compile(r"(?i)(KEY|TOKEN|SECRET|PASS(WORD|WD|PHRASE)?|CREDENTIALS?|AUTH|DSN)(_|$)")
@@ -66,7 +66,8 @@ def settings(options: MapOptions) -> dict[str, str]:
 
 
 def locale_files(options: MapOptions) -> Iterator[tuple[str, str]]:
-    """Yields the paths, in a view and in this machine's cache, of the packed locales that not every node has."""
+    """Yields the paths, in a view and in this machine's cache, of the packed locales that not every node has.
+    One that this machine lacks too is packed without files. One that it has and cannot pack is left out."""
     for name in sorted(locales.named_in(settings(options))):
         path = caches.cache_directory("locales") / locales.key_of(name)
         with contextlib.suppress(OSError):
@@ -74,6 +75,11 @@ def locale_files(options: MapOptions) -> Iterator[tuple[str, str]]:
             if is_new and (files := locales.installed(name) or locales.compiled(name)):
                 path.parent.mkdir(parents=True, exist_ok=True)
                 write_atomic(path, locales.packed(files), durable=True)
+            elif is_new and not locales.is_available(name):
+                path = path.with_name("none")
+                path.parent.mkdir(parents=True, exist_ok=True)
+                if not path.exists():
+                    write_atomic(path, locales.packed({}), durable=True)
         if os.path.isfile(path):
             yield f"{facts.LOCALES}/{name}", str(path)
 
@@ -103,13 +109,19 @@ def of_installations(options: MapOptions, *, python: str | None) -> dict[str, st
 
 def withheld_names(options: MapOptions) -> frozenset[str]:
     """Returns the names of the variables that the user has, and other people's nodes do not get."""
-    return frozenset(variables(options))
+    return frozenset(variables(options).keys() - account().keys())
+
+
+def account() -> dict[str, str]:
+    """Returns the variables with the user's name. Most programs read them, and every node knows that name."""
+    return {name: os.environ[name] for name in ("LOGNAME", "USER", "USERNAME") if name in os.environ}
 
 
 def secret_data(exported: Mapping[str, str]) -> dict[str, bytes]:
     """Returns the content of a batch's secret. Its script sets only variables that the item does not have yet, so
     --env, --secret and the image take precedence. Raises InvalidArgument if there is too much."""
     lines = [f'[ "${{{name}+set}}" ] || export {name}={shlex.quote(value)}' for name, value in exported.items()]
+    lines.append(f"export {facts.HAS_VARIABLES}=1")
     try:
         data = batch_variables.encoded("\n".join(lines).encode(errors="surrogateescape"))
     except ValueError:

@@ -5,13 +5,16 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+import venv
 import wave
+import zipfile
 from pathlib import Path
 
 import pytest
 
 from cloudless.errors import FailedPrecondition
 from cloudless.testing import conda_mirror
+from cloudless.testing.package_files import wheel
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("map"), pytest.mark.timeout(600)]
 
@@ -81,3 +84,19 @@ def test_a_lent_node_gets_no_file_of_the_users_system(pool):
         assert pool.map("--exclude", "/usr/share/perl", *arguments, stdin="a\n")[0] == "absent\nroot\n"
     finally:
         pool.fabric.ctl("node", "own", "server")
+
+
+@pytest.mark.parametrize("node", ["server", "phone"])
+def test_a_package_that_an_item_only_looks_for_goes_along(pool, node):
+    Path("job.py").write_text("import importlib.util, sys\nprint(importlib.util.find_spec(sys.argv[1]) is not None)\n")
+    site = Path("mine/lib", f"python3.{sys.version_info.minor}", "site-packages")
+    venv.create("mine", symlinks=True)
+    zipfile.ZipFile(wheel(Path("wheels"), "fast")).extractall(site)
+    (site / "fast-1.dist-info/top_level.txt").write_text("fast\n")
+    variables = {
+        "PIP_NO_INDEX": "1",
+        "PIP_FIND_LINKS": os.path.abspath("wheels"),
+        "XDG_CACHE_HOME": os.path.abspath(".c"),
+    }
+    arguments = "-k", "-l", f"node={node}", "--", "mine/bin/python", "job.py", "{}"
+    assert pool.map(*arguments, stdin="absent\nfast\n", env=variables)[0] == "False\nTrue\n"

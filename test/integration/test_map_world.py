@@ -12,8 +12,9 @@ from cloudless.testing.waiting import until
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("map"), pytest.mark.timeout(600)]
 
 WORLD = {"TZ": "Asia/Tokyo", "LC_ALL": "de_DE.UTF-8", "RATE": "one and a half"}
-# The variable's name is in no text, so that the item may run on any node.
-SCRIPT = """date -d @0 +%H; printf 'b\\nä\\nC\\n' | sort | xargs; env | sed -n 's/^RA.E=//p'
+# No search of the text finds this use of the variable, so the item may run on any node.
+PEEK = "e=env; $e | grep ^RA.E="
+SCRIPT = f"""date -d @0 +%H; printf 'b\\nä\\nC\\n' | sort | xargs; {PEEK} | cut -d= -f2
 python -c 'import time; print(time.localtime(0).tm_hour)'"""
 
 
@@ -45,8 +46,19 @@ def test_variables_are_sealed_reach_no_lent_node_and_end_with_the_batch(pool):
     assert ".variables" not in json.dumps(pool.fabric.get("secrets"))
 
 
+@pytest.mark.parametrize("node", ["server", "phone"])
+def test_python_on_a_lent_node_does_not_go_on_without_a_variable(pool, node):
+    arguments = "-l", f"node={node}", "--", "python", "-c", "import os, sys; print(os.getenv(sys.argv[1].upper(), 1))"
+    pool.fabric.ctl("node", "own", node, "--no")
+    try:
+        done = pool.run(*arguments, stdin="unset\nrate\n", env=WORLD)
+    finally:
+        pool.fabric.ctl("node", "own", node)
+    assert (done.returncode, done.stdout, "it reads RATE" in done.stderr) == (1, "1\n", True), done.stderr
+
+
 def test_a_node_that_becomes_ones_own_gets_the_variables_of_a_running_batch(pool):
-    arguments = "-l", "node=server", "-N0", "--results", "out", "--", "env | grep ^RA.E= || sleep 600"
+    arguments = "-l", "node=server", "-N0", "--results", "out", "--", f"{PEEK} || sleep 600"
     pool.fabric.ctl("node", "own", "server", "--no")
     try:
         pool.map("--detach", *arguments, stdin="a\n", env=WORLD)

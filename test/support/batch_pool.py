@@ -25,6 +25,7 @@ class Pool(NamedTuple):
     def start(self, *arguments: str, **options: Any) -> subprocess.Popen[str]:
         # Tests have no network, and a look-up of a command's program at conda-forge would wait for it.
         environment = {"CONDA_CHANNEL_ALIAS": conda_mirror.DIRECTORY.as_uri(), **os.environ}
+        environment["PATH"] = f"{self.fabric.programs}:{environment['PATH']}"  # for a Python of the nodes' series
         environment |= {"CLOUDLESS_CONFIG": str(self.fabric.context_file)} | options.pop("env", {})
         pipes: dict[str, Any] = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
         program = self.fabric.programs / "cloudlessctl"

@@ -15,6 +15,7 @@ import msgspec
 from cloudless.agent.cache.contents import ContentCache
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.artifacts import Artifacts, blocking
+from cloudless.agent.steps.batches import venv
 from cloudless.agent.steps.shared_files import entered, filling, regular, remove
 from cloudless.archive import tarstream
 from cloudless.batch.core import relocation
@@ -27,8 +28,9 @@ from cloudless.machine import machine_id
 
 PACKAGES: Final = "packages"
 PROGRAMS: Final = "programs"
-_WORLD: Final = "world"  # has the directories `zoneinfo`, `locales` and `venv`
+_WORLD: Final = "world"  # has the directories `zoneinfo`, `locales` and `venv`, and the watch of Python
 _LISTING: Final = ".listing"  # in a cached environment: the digest of its files' names, sizes and times
+_WITHOUT_LOCALES: Final = ("-android", "-musl")  # these sort and format as in C.UTF-8, whatever the locale
 _ZONE_BYTES_MAX: Final = 2**20
 # Items may write to these, or each would compile the modules and scan the fonts again.
 _MODULE_CACHE: Final = "__pycache__"
@@ -43,39 +45,6 @@ if [ ! -r "/usr/share/zoneinfo/$TZ" ]; then
   export TZDIR=%(zones)s
   if [ -e /etc/alpine-release ]; then TZ="$TZDIR/$TZ"; fi
 fi"""
-# PYTHONUSERBASE gives the packages also to a script that names its Python by a path, such as /usr/bin/python3.
-_ENTER_VENV: Final = """\
-if [ ! -d %(venv)s ]; then (
-  for python in ${CONDA_PREFIX:+"$CONDA_PREFIX/bin/python"} python3 python; do command -v "$python" && break; done
-  "$python" -I -c %(maker)s %(root)s %(venv)s
-) >/dev/null </dev/null || exit; fi
-export VIRTUAL_ENV=%(venv)s PYTHONUSERBASE=%(venv)s PATH=%(venv)s/bin:"$PATH"
-unset PYTHONHOME"""
-# It runs in the replica, because only there is an image's Python known. The packages of an image or of conda stay
-# visible behind those of the batch. Of the items that start at once, the first to finish wins.
-_MAKE_VENV: Final = """\
-import site, sys, tempfile
-from pathlib import Path
-root, venv, python = Path(sys.argv[1]), Path(sys.argv[2]), Path(sys.executable).resolve()
-new, series = Path(tempfile.mkdtemp(dir=venv.parent)), "python%d.%d" % sys.version_info[:2]
-programs, packages = new / "bin", new / "lib" / series / "site-packages"
-packages.mkdir(parents=True), programs.mkdir(), (new / "lib64").symlink_to("lib")
-(new / "pyvenv.cfg").write_text("home = %s\\ninclude-system-site-packages = false\\n" % python.parent)
-links = {programs / path.name: path for path in root.glob("packages/bin/*")}
-links.update({packages / path.name: path for path in root.glob("packages/*") if path.name != "bin"})
-links.update({new / name: root / "packages" / name for name in ("etc", "share")})
-links.update({programs / name: python for name in ("python", "python3", series)})
-for link, target in links.items():
-    link.symlink_to(target)
-if Path(sys.executable).parent != root / "bin":
-    (packages / "zz-outer.pth").write_text("import site; list(map(site.addsitedir, %a))\\n" % site.getsitepackages())
-for directory in (new, programs, packages):
-    directory.chmod(0o555)
-try:
-    new.rename(venv)
-except OSError:
-    sys.exit(not venv.is_dir())
-"""
 # Some activation scripts need bash, so they run in a shell of their own, which prints the variables that they set.
 _ACTIVATE: Final = """\
 ${BASH_VERSION:+set -o posix}; before=$(export -p); ${BASH_VERSION:+set +o posix}
@@ -114,6 +83,12 @@ class Environment:
         wanted = {
             name: spans for name, spans in ((PROGRAMS, self._each.programs), (PACKAGES, self._each.packages)) if spans
         }
+        if (
+            self._platform.endswith(_WITHOUT_LOCALES)
+            and self._each.home
+            and (needed := locales.needed_by(self._each.env))
+        ):
+            raise InvalidArgument(f"its C library lacks your locale {min(needed)}", remedy="pass --env LC_ALL=C.UTF-8")
         for name, spans in wanted.items():
             if self._platform not in spans:
                 what = f"the batch has no {'Python packages' if name == PACKAGES else name} for {self._platform}"
@@ -136,9 +111,12 @@ class Environment:
         if not os.access(_WORLD, os.F_OK, dir_fd=root, follow_symlinks=False):
             found = {name: await blocking(self._own_locale, name) for name in locales.named_in(self._each.env)}
             for name in [name for name, files in found.items() if not files]:
+                packed = await users_locale(name) if users_locale else b""
+                if not packed and name in locales.needed_by(self._each.env):
+                    remedy = "install the package locales there, or pass --env LC_ALL=C.UTF-8"
+                    raise InvalidArgument(f"it lacks your locale {name}", remedy=remedy)
                 # Without any files, programs would treat text as ASCII.
-                found[name] = locales.unpacked(await users_locale(name) if users_locale else b"")
-                found[name] = found[name] or await blocking(locales.installed, "C.UTF-8")
+                found[name] = locales.unpacked(packed) or await blocking(locales.installed, "C.UTF-8")
             await blocking(self._write_world, root, found)
 
     def _own_locale(self, name: str) -> dict[str, bytes]:
@@ -159,6 +137,7 @@ class Environment:
     def _write_world(self, root: int, by_locale: Mapping[str, Mapping[str, bytes]]) -> None:
         """Writes the files of the user's time zone and locales."""
         files = {f"locales/{name}/{path}": data for name, own in by_locale.items() for path, data in own.items()}
+        files[venv.WATCH_FILE] = venv.WATCH.encode()
         if zone := self._each.env.get(batch_variables.ZONE):
             try:
                 rules = zlib.decompressobj().decompress(base64.b64decode(zone), _ZONE_BYTES_MAX)
@@ -202,7 +181,7 @@ class Environment:
                     _write(top, _LISTING, _listing(top), mode=0o444)
                     self._kept[0].keep_tree(self._kept[1], key, root, name, size_bytes=size_bytes)
 
-    def shell_lines(self, *, has_users_system: bool = False) -> list[str]:
+    def shell_lines(self, *, has_users_system: bool = False, runs_python: bool = False) -> list[str]:
         """Returns the lines with which an item's script enters the environment, after the user's variables are set."""
         root = f'"${batch_shell.DIRECTORY_VARIABLE}"'
         lines = [f'export PATH={root}/bin:"$PATH"'] if self._own_python else []
@@ -213,10 +192,8 @@ class Environment:
         if self._each.programs:
             lines += [f'export CONDA_PREFIX={root}/{PROGRAMS} PATH={root}/{PROGRAMS}/bin:"$PATH"', _LEAVE_IMAGE]
             lines.append(_activation(kept=self._each.env.keys() - {"PATH"}))
-        if self._each.packages:
-            lines.append(
-                _ENTER_VENV % {"root": root, "venv": f"{root}/{_WORLD}/venv", "maker": shlex.quote(_MAKE_VENV)}
-            )
+        if self._each.packages or runs_python:
+            lines.append(venv.entering(root, f"{root}/{_WORLD}/venv"))
         return lines
 
 

@@ -11,6 +11,7 @@ from typing import Final
 
 from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps import shared_files
+from cloudless.agent.steps.batches.views import compressed
 from cloudless.agent.steps.batches.views.base import WORK, Trace
 from cloudless.agent.steps.batches.views.source import digest_of
 from cloudless.agent.steps.batches.views.tree import is_same_time
@@ -218,10 +219,11 @@ class Packing:
     def _content(self, file: int, entry: tarstream.Entry, changes: Changes) -> Iterator[bytes]:
         """Yields a file's tar header, content and padding, and notes a problem if it has the view's path."""
         yield tarstream.header(entry)
+        has_path = self.view is not None and compressed.contains(file, self.view)
         for offset in range(0, entry.size, artifacts.PART_BYTES):
             if len(data := os.pread(file, length := min(artifacts.PART_BYTES, entry.size - offset), offset)) < length:
                 raise OSError(0, "it shrank while it was read", entry.path)
-            if self.view and changes.problem is None and self.view.search(data):
+            if self.view and changes.problem is None and (has_path or self.view.search(data)):
                 what = f"{posixpath.basename(entry.path)[:200]!a} records a path, which its node cannot make yours"
                 changes.problem = InvalidArgument(what, reason=batch_files.NO_TRUE_VIEW)
             yield data

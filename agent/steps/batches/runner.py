@@ -48,6 +48,7 @@ _EXPLAINING: Final = (
     batch_files.FILE_NOT_SENT,
     batch_files.NO_TRUE_VIEW,
     batches.PROGRAM_MISSING,
+    batches.MODULE_MISSING,
     batches.SYSTEM_MISSING,
     batches.INPUT_MISSING,
 )
@@ -135,7 +136,7 @@ class ShellRunner:
         shared = {path for path in shared if not is_below(path, LOCALES)}
         views = self._views = await self._open_views(layout, shared)
         self._works = self._resources.enter_context(opened(views.directory, os.O_RDONLY | os.O_DIRECTORY))
-        lines = self.environment.shell_lines(has_users_system=layout.system is not None)
+        lines = self.environment.shell_lines(has_users_system=layout.system is not None, runs_python=layout.runs_python)
         self._scripts = Scripts(each, layout, lines, views=views, shared=shared)
         root = re.compile(re.escape(f"{self.environment.seen_at}/{batch_shell.VIEW}".encode()) + rb"[0-9]+")
         self._packing = Packing(each, layout, self.mask, source.known_entry, None if views.is_mounted else root)

@@ -21,7 +21,10 @@ _BATCH: Final = f'"${batch_shell.DIRECTORY_VARIABLE}"'
 _OF_IMAGE: Final = ("LD_LIBRARY_PATH", "OPENSSL_CONF", "SSL_CERT_FILE")
 # Android has neither /bin/bash nor /usr/bin/env, so a script's interpreter is looked up by its name.
 _EXEC_WITH_INTERPRETER_FROM_PATH: Final = """\
-with_interpreter() { [ -e "$1" ] || { cloudless_name=${1##*/}; shift; exec "$cloudless_name" "$@"; }; }
+with_interpreter() {
+  case $1 in /usr/*) ;; *) [ ! -e "$1" ] || return 0 ;; esac # a lookup in /usr would count as the item's
+  cloudless_name=${1##*/}; shift; exec "$cloudless_name" "$@"
+}
 if [ -f "$1" ] && [ -x "$1" ] && read -r cloudless_line <"$1"; then
   set -f
   case $cloudless_line in '#!'*/*) with_interpreter ${cloudless_line#??} "$@" ;; esac
@@ -82,7 +85,7 @@ class Scripts:
             if found := self._users_path.search(text):
                 what = f"it names {found[0][:200]}, which its node cannot show"
                 raise InvalidArgument(what, reason=batch_files.NO_TRUE_VIEW)
-        own = [f"TMPDIR={item}/{TMP}"]
+        own = [f"TMPDIR={item}/{TMP}", *([f"CLOUDLESS_ROOT={root}"] if root else [])]
         own += [f"HOME={root}{self._quoted(each.home)}", f"XDG_CACHE_HOME={_BATCH}/cache"] if each.home else []
         threads = {"OMP_NUM_THREADS": str(max(1, each.cpu_millis // 1000))}  # or each item would use every core
         models = {name: VIEW_ROOT + path[1:] for name, path in self._models.items()}

@@ -27,6 +27,7 @@ CLIENT_AWAY: Final = "the machine that started the batch has its files, and is a
 FETCHING: Final = "it is fetching the batch's files"
 COMMAND_NOT_FOUND: Final = "CommandNotFound"
 PROGRAM_MISSING: Final = "ProgramMissing"  # that the user has
+MODULE_MISSING: Final = "ModuleMissing"  # that the user's Python has
 SYSTEM_MISSING: Final = "SystemFileMissing"  # that the user has in /usr or /etc
 _VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 

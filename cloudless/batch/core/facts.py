@@ -22,6 +22,13 @@ LEFT_BEHIND: Final = ("shared/told", f"{OWN_GROUP}/told")
 FOR_ALL: Final = "shared/facts-"  # begins the name of the facts for all items; earlier releases stored an archive
 ADDED: Final = "/.cloudless"  # the directory of a view that is not the user's
 PROGRAMS: Final = f"{ADDED}/programs"  # last on an item's PATH, with a name for each program that the user has
+# These have the `hidden` name of each module and each variable that the user has, and that an item may lack.
+MODULES, VARIABLES = f"{ADDED}/modules", f"{ADDED}/variables"
+EVERY_NAME: Final = "*"  # among the variables, for a program that goes through all
+IMPORTING: Final = (
+    ".cloudless-import-"  # begins a name that Python looks up before it lists a directory for its modules
+)
+HAS_VARIABLES: Final = "CLOUDLESS_OWN"  # comes with the user's variables
 LOCALES: Final = f"{ADDED}/locales"  # packed, for a node that lacks them
 OF_NODE: Final = "/.node-"  # with `etc`, `usr`, `passwd` or `group`: the node's own, where a view has the user's
 # The state of a path is one of these, the digest of a file that was read, or the stamp of an entry that was not.
@@ -90,8 +97,8 @@ class Layout(msgspec.Struct):
 
     `places` yield to a directory in which the image has files, and `required` ones do not. `links` are symbolic links
     in the root. `models` has the variables that name caches of models; what items write there stays on their node,
-    as it does in the hidden directories of `home`. `watched` has the user's names in some directories of the system,
-    which matter unless `system` shows those.
+    as it does in the hidden directories of `home`. `watched` has the user's `hidden` names in some directories of the
+    system, which matter unless `system` shows those. `runs_python`: items need a virtual environment.
     """
 
     directory: str = "/"
@@ -101,10 +108,14 @@ class Layout(msgspec.Struct):
     required: list[str] = []
     links: dict[str, str] = {}
     models: dict[str, str] = {}
+    # A process on a node with the same value has the user's /usr and /etc, or their localhost. Empty: no node has.
+    system_identity: str = ""
+    network_identity: str = ""
     system: System | None = None
     watched: dict[str, list[str]] = {}
     user: str = "nobody"
     group: str = "nogroup"
+    runs_python: bool = False
 
     @property
     def system_directories(self) -> list[str]:
@@ -141,6 +152,11 @@ class Facts(msgspec.Struct, omit_defaults=True):
             return msgspec.convert(json.loads(zlib.decompressobj().decompress(data, _BYTES_MAX)), cls)
         except (zlib.error, msgspec.ValidationError, RecursionError) as error:
             raise ValueError(str(error)) from None
+
+
+def hidden(name: str) -> str:
+    """Returns a form of a name with which a node can test for it, but does not learn it."""
+    return f"{zlib.crc32(name.encode(errors='surrogateescape')):08x}"
 
 
 def is_below(path: str, directory: str) -> bool:

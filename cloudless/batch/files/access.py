@@ -8,10 +8,9 @@ For all else the user is asked.
 from __future__ import annotations
 
 import posixpath
-import re
 import shlex
 import time
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from cloudless.batch.core import batch_files, facts
@@ -20,14 +19,6 @@ from cloudless.batch.files import paths
 from cloudless.batch.files.named import Named
 
 OWN_READ_S: Final = 5.0  # for which a file is waited for, as one of the user's own machines may be about to read it
-SCRIPT_BYTES_MAX: Final = 2**20
-
-
-def variables_in(text: str, names: Collection[str]) -> list[str]:
-    """Returns those of the names that stand in the text as a program would look a variable up, also by a prefix."""
-    words = set(re.findall(r"""(?:[$"'.{^!]|%\{?)([A-Za-z_]\w*)""", text))
-    prefixes = tuple(word.upper() for word in words if re.fullmatch(r"[A-Za-z]\w+_", word))
-    return sorted(name for name in names if name in words or name.startswith(prefixes))
 
 
 class Access:

@@ -14,8 +14,8 @@ from typing import Final
 from cloudless.batch.core import artifacts, batch_files, batches, facts
 from cloudless.batch.core.artifacts import SHARED_GROUP, Span
 from cloudless.batch.core.facts import Facts, Question, Refusal, is_below
-from cloudless.batch.files import paths
-from cloudless.batch.files.access import SCRIPT_BYTES_MAX, Access, variables_in
+from cloudless.batch.files import paths, reads
+from cloudless.batch.files.access import Access
 from cloudless.batch.files.contents import Content
 from cloudless.batch.files.named import Named
 from cloudless.batch.files.project import Project
@@ -39,6 +39,7 @@ class Answers:
         self, project: Project, access: Access, supply: Callable[[str, Content], Span], withheld: Collection[str] = ()
     ) -> None:
         self.project, self.access, self._supply, self._withheld = project, access, supply, withheld
+        project.lacking[facts.VARIABLES] = lambda: (*withheld, facts.EVERY_NAME) if withheld else ()
         self._asked: dict[Question, None] = {}
         self._told: set[str] = set()  # the paths whose entries all nodes get unasked
         self._asked_in = Counter[str]()
@@ -49,7 +50,7 @@ class Answers:
         """Returns the facts with which each node begins."""
         project, layout = self.project, self.project.layout
         tops = (*layout.places, *layout.required, *(layout.system.directories if layout.system else ()))
-        told = self._places([*tops, facts.PROGRAMS, *map(paths.in_view, named.places)])
+        told = self._places([*tops, facts.PROGRAMS, *project.lacking, *map(paths.in_view, named.places)])
         told.layout, size_bytes, self.has_shared = layout, 0, bool(named.files or layout.system)
         added = (path for path in project.added if is_below(path, facts.ADDED))
         entries = ((project.entry(path), path) for path in (*map(paths.in_view, named.files), *added))
@@ -139,19 +140,21 @@ class Answers:
         directory, name = posixpath.split(path)
         if directory == facts.PROGRAMS:
             return Facts(refusal=Refusal(batches.PROGRAM_MISSING, f"it needs the program {name}"))
+        if directory in self.project.lacking:
+            return self._lacked(directory, name)
         entry, content = self.project.content(path)
         if is_own:
             self.access.note_own_read(path)
-        elif names := self.variables_in(content):
-            what = f"{name} reads {names[0]}, which only your own machines get; -e {names[0]} sends it to all"
-            return Facts(refusal=Refusal(batch_files.NO_TRUE_VIEW, what))
+        elif names := reads.in_file(content, self._withheld):
+            return _without_variable(name, names[0])
         self._add_content(told := Facts(), path, SHARED_GROUP, is_packed=entry.size <= _ANSWERED_BYTES_MAX)
         return told
 
-    def variables_in(self, content: Content) -> list[str]:
-        is_small = self._withheld and content.size <= SCRIPT_BYTES_MAX
-        text = b"".join(content.parts()).decode(errors="replace") if is_small else ""
-        return [] if "\0" in text else variables_in(text, self._withheld)
+    def _lacked(self, directory: str, hidden: str) -> Facts:
+        name = next((name for name in self.project.lacking[directory]() if facts.hidden(name) == hidden), hidden)
+        if directory == facts.MODULES:
+            return Facts(refusal=Refusal(batches.MODULE_MISSING, f"it looks for the module {name}"))
+        return _without_variable("it", name)
 
     def _tree(self, *, is_own: bool, entries_max: int) -> Facts:
         """Returns all listings of the project, of the named directories, and of those to which their links lead."""
@@ -182,7 +185,9 @@ class Answers:
         """Returns, by artifact, all answers so far and the names of a small project."""
         for_all, for_own = self._tree(is_own=False, entries_max=_LEFT_ENTRIES_MAX), Facts()
         if for_all.refusal is not None:
-            for_all = Facts(listings={facts.PROGRAMS: self.project.listing(facts.PROGRAMS)})
+            for_all = Facts(
+                listings={path: self.project.listing(path) for path in (facts.PROGRAMS, *self.project.lacking)}
+            )
         for question in list(self._asked):
             with contextlib.suppress(OSError):
                 is_public = question.kind != facts.TREE and all(map(self.access.allows, self._implied(question)))
@@ -192,3 +197,10 @@ class Answers:
                 else:
                     for_all.update(told)
         return dict(zip(facts.LEFT_BEHIND, map(self._short, (for_all, for_own)), strict=True))
+
+
+def _without_variable(reader: str, name: str) -> Facts:
+    what = f"{reader} reads {name}, which only your own machines get; -e {name} sends it to all"
+    if name == facts.EVERY_NAME:
+        what = f"{reader} goes through all variables, and only your own machines get yours"
+    return Facts(refusal=Refusal(batch_files.NO_TRUE_VIEW, what))

@@ -14,7 +14,7 @@ from typing import Final
 from cloudless.batch.core import facts
 from cloudless.batch.core.facts import Layout, System, is_below
 from cloudless.batch.files.paths import in_view
-from cloudless.machine import system_identity
+from cloudless.machine import network_identity, system_identity
 
 _SYSTEM: Final = re.compile(
     r"bin|boot|dev|etc|lib(32|64|x32|exec)?|lost\+found|nix|proc|run|sbin|snap|sys|usr|var|apex|system\w*|vendor"
@@ -67,6 +67,9 @@ def layout_of(input_directories: Iterable[str], *, has_image: bool) -> Layout:
     os.umask(umask := os.umask(0o077))
     found = Layout(directory, home, umask, required=[facts.ADDED, directory], models=models)
     found.user, found.group = _account()
+    with contextlib.suppress(OSError):
+        found.system_identity = system_identity()
+    found.network_identity = network_identity()
     tops = [f"/{name}" for name in _root_names() if name[0] != "." and not _SYSTEM.fullmatch(name)]
     for path in (*tops, *_USERS_IN_SYSTEM) if os.sep == "/" else ():
         if os.path.islink(path) and path in tops:
@@ -109,14 +112,14 @@ def watched_names(layout: Layout, is_visible: Callable[[str], bool]) -> dict[str
         with contextlib.suppress(OSError):
             names = os.listdir(directory) if sys.platform == "linux" or directory.endswith("bin") else []
         wanted = (name for name in names if name not in DESCRIBING and not _OF_THE_NODE.fullmatch(name))
-        found[directory] = [name for name in wanted if is_visible(f"{directory}/{name}")]
+        found[directory] = sorted(facts.hidden(name) for name in wanted if is_visible(f"{directory}/{name}"))
     return found
 
 
 def is_watched(path: str, layout: Layout) -> bool:
     """Returns whether an item would have to look for one of the user's names to get to the path."""
     steps = (step for step in (Path(path), *Path(path).parents) if step.as_posix() not in layout.watched)
-    return any(step.name in layout.watched.get(step.parent.as_posix(), ()) for step in steps)
+    return any(facts.hidden(step.name) in layout.watched.get(step.parent.as_posix(), ()) for step in steps)
 
 
 def _account() -> tuple[str, str]:

@@ -13,7 +13,7 @@ import posixpath
 import stat
 import threading
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -37,14 +37,17 @@ class _Preserved(NamedTuple):
 
 
 class Project:
-    """`is_visible` and `digest_of` take this machine's paths. `added` has files that a view has at another path."""
+    """`is_visible` and `digest_of` take this machine's paths. `added` has files that a view has at another path.
+    `lacking` has, by directory, a function for the names of what the user has and an item may lack."""
 
     def __init__(
         self, layout: Layout, catalogue: Catalogue, is_visible: Callable[[str], bool], digest_of: Callable[[str], str]
     ) -> None:
         self.layout, self._catalogue, self.is_visible, self._digest_of = layout, catalogue, is_visible, digest_of
         self.added: dict[str, str] = {}
-        self._made_up: dict[str, dict[str, Entry]] = {facts.ADDED: {"programs": _DIRECTORY}}  # directories' entries
+        self.lacking: dict[str, Callable[[], Collection[str]]] = {facts.MODULES: tuple, facts.VARIABLES: tuple}
+        names = map(posixpath.basename, (facts.PROGRAMS, *self.lacking))
+        self._made_up = {facts.ADDED: dict.fromkeys(names, _DIRECTORY)}  # directories' entries
         self._preserved: dict[str, dict[str, _Preserved]] = defaultdict(dict)  # by directory and name
         self._contents: dict[str, tuple[Entry, Content]] = {}
         self._hashing: dict[str, threading.Lock] = {}
@@ -115,8 +118,8 @@ class Project:
 
     def entry(self, path: str) -> Entry | None:
         directory, name = posixpath.split(path)
-        if directory == facts.PROGRAMS:
-            return _programs().get(name)
+        if directory == facts.PROGRAMS or directory in self.lacking:
+            return self.listing(directory).get(name)
         if path == facts.ADDED or name in self._made_up.get(directory, ()):
             return self._made_up.get(directory, {}).get(name, _DIRECTORY)
         entry = _entry_of(local) if (local := self._local(path)) else None
@@ -126,6 +129,8 @@ class Project:
         """Returns a directory's entries, and only their types if there are more than `whole_max`."""
         if path == facts.PROGRAMS:
             return _programs()
+        if path in self.lacking:
+            return dict.fromkeys(map(facts.hidden, self.lacking[path]()), _PROGRAM)
         listed: list[os.DirEntry[str]] = []
         if (local := self._local(path)) and not os.path.islink(local):
             with contextlib.suppress(FileNotFoundError, NotADirectoryError), os.scandir(local) as scanned:

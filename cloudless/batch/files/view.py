@@ -6,6 +6,7 @@ import os
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
+from cloudless.batch import world
 from cloudless.batch.core.facts import Layout
 from cloudless.batch.files import layout, paths, trees
 from cloudless.batch.files.access import Access
@@ -64,4 +65,6 @@ def opened(
 def command_in(where: Layout, each: BatchCommand, *, has_image: bool) -> BatchCommand:
     """Returns the command with its directory and home. An image keeps its own home, where it may have settings."""
     directory = where.directory.encode(errors="replace").decode()  # nodes take the exact name from the layout
-    return replace(each, directory=directory, home="" if has_image else where.home)
+    if has_image:
+        return replace(each, directory=directory, home="")
+    return replace(each, directory=directory, home=where.home, env={**world.account(), **each.env})

@@ -57,6 +57,7 @@ _NOT_ABOUT_A_NODE: Final = (
     merge.LISTED,
     CHANGED,
     batch_files.FILE_NOT_SENT,
+    batches.MODULE_MISSING,
     batches.SYSTEM_MISSING,
     NOT_COLLECTED,
 )

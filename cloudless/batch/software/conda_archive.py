@@ -61,7 +61,7 @@ def convert(package: Path, frame: Path, name: str, layout: Layout) -> None:
     info: dict[str, bytes] = {}
     names, moved = set(), {}
     try:
-        with _zstd().open(frame, "wb") as out:
+        with zstd().open(frame, "wb") as out:
             for entry, content in _entries(package):
                 path = layout.path_of(entry.name)
                 if content and entry.name in ("info/paths.json", "info/link.json"):
@@ -80,7 +80,7 @@ def convert(package: Path, frame: Path, name: str, layout: Layout) -> None:
             for line in json.loads(info.get("info/link.json", "{}")).get("noarch", {}).get("entry_points", ()):
                 command, module, function = (part.strip() for part in re.split("[=:]", line))
                 _add_text(out, f"bin/{command}", console_script(module=module, function=function))
-    except (tarfile.TarError, zipfile.BadZipFile, _zstd().ZstdError, EOFError) as error:
+    except (tarfile.TarError, zipfile.BadZipFile, zstd().ZstdError, EOFError) as error:
         raise ValueError(f"the package {name} is damaged: {error}") from None
     with frame.open("ab") as file:
         file.write((listed := " ".join(sorted(names)).encode()) + _TRAILER.pack(len(listed)))
@@ -99,7 +99,7 @@ def joined(frames: Sequence[Path]) -> tuple[tuple[Extent, ...], bytes]:
     for frame in frames:
         with frame.open("rb") as file:
             extents.append(Extent(str(frame.absolute()), 0, _frame_bytes(file)))
-    return tuple(extents), _zstd().compress(tarstream.END)
+    return tuple(extents), zstd().compress(tarstream.END)
 
 
 def _frame_bytes(file: IO[bytes]) -> int:
@@ -115,7 +115,7 @@ def _entries(package: Path) -> Iterator[tuple[tarfile.TarInfo, IO[bytes] | None]
         streams: list[Any] = [file]
         if file.peek(2)[:2] == b"PK":
             outer = stack.enter_context(zipfile.ZipFile(file))
-            streams = [_zstd().open(outer.open(name)) for name in outer.namelist() if name.endswith(".tar.zst")]
+            streams = [zstd().open(outer.open(name)) for name in outer.namelist() if name.endswith(".tar.zst")]
         for stream in streams:
             with stream, tarfile.open(fileobj=stream, mode="r:*" if stream is file else "r:") as tar:
                 yield from ((entry, tar.extractfile(entry) if entry.isfile() else None) for entry in tar)
@@ -151,6 +151,6 @@ def _add_link(out: IO[bytes], path: str, entry: tarfile.TarInfo, layout: Layout)
         out.write(tarstream.header(tarstream.Entry(path, tarstream.Kind.SYMLINK, target=relative)))
 
 
-def _zstd() -> Any:
+def zstd() -> Any:
     """Users' projects may run an older Python, in which only batches with programs need the backport."""
     return package_tools.load("compression.zstd" if sys.version_info >= (3, 14) else "backports.zstd")

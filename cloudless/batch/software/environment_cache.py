@@ -99,6 +99,16 @@ def save(key: str, entry: Entry) -> None:
     _prune()
 
 
+def remembered(key: str) -> list[str] | None:
+    """Returns the names that `remember` has stored under a key, or None."""
+    entry = load(key)
+    return None if entry is None else list(entry.notes)
+
+
+def remember(key: str, names: Iterable[str]) -> None:
+    save(key, Entry("", (), notes=tuple(sorted(names))))
+
+
 def keep(archive: Iterable[bytes]) -> Entry:
     """Stores an archive under its digest. Raises OSError."""
     digest = artifacts.Digest()

@@ -52,6 +52,8 @@ class Environments:
         self.programs: dict[str, str] = {}
         self.granted: set[str] = set()  # the wished packages that some platform has got
         self.uses_system = self.uses_own_python = False
+        self.has_users_packages = False  # a part of them, at their versions
+        self.archives: list[Content] = []
         self._without_programs: set[str] = set()
         self._announced: set[tuple[str, Interpreter]] = set()
 
@@ -60,6 +62,18 @@ class Environments:
         (BuildFailed, NoNodes, ProgramDiffers, ToolMissing) if no node is served."""
         for note in wanted.notes:
             self._note(note)
+        try:
+            self._build_all(wanted, platforms, hosts)
+        except FailedPrecondition as error:
+            can_show_python = hosts.platforms and hosts.have_containers and wanted.users and not self.uses_system
+            if not can_show_python or error.reason not in ("BuildFailed", "ToolMissing"):
+                raise
+            self._note(f"note: items run with the Python of this computer: {error.message}")
+            self.packages.clear()
+            self.programs.clear()
+            self._build_all(wanted._replace(needs_system=True), platforms, hosts._replace(are_all=True))
+
+    def _build_all(self, wanted: Requirements, platforms: Sequence[targets.Target], hosts: Hosts) -> None:
         stated = set(map(_package, wanted.programs))
         wishes = [wish for wish in wanted.wishes if _package(wish.package) not in stated]
         if "r-base" in stated:  # the user's libraries are for another R
@@ -67,6 +81,27 @@ class Environments:
         wanted = wanted._replace(wishes=tuple(wishes))
         if (wanted.needs_system or any(wish.version for wish in wanted.wishes)) and platforms:
             wanted, platforms = self._with_users_versions(wanted, platforms, hosts)
+        self._build_packages(wanted, platforms)
+        for key in self._without_programs - self.programs.keys() if self.programs else ():  # they use their own
+            self.programs[key] = self._store(Content.of(conda_archive.joined(())[1]))
+
+    def _build_packages(self, wanted: Requirements, platforms: Sequence[targets.Target]) -> None:
+        """Where a list leaves a choice, the user's installed versions come first."""
+        python = wanted.users and wanted.users.python
+        has_list = wanted.is_listed and (wanted.file or wanted.listed)
+        is_locked = wanted.constraints or (wanted.file and re.fullmatch(r"uv\.lock|pylock.*\.toml", wanted.file.name))
+        self.has_users_packages = bool(python) and not is_locked
+        if not (python and has_list) or is_locked:
+            self._build_with_fallbacks(wanted, platforms)
+            return
+        try:
+            self._build(wanted._replace(constraints=python.constraints()), platforms)
+        except FailedPrecondition:
+            self.has_users_packages = False
+            self._build_with_fallbacks(wanted, platforms)
+            self._note(f"note: {wanted.origin} gives items other versions than you have installed")
+
+    def _build_with_fallbacks(self, wanted: Requirements, platforms: Sequence[targets.Target]) -> None:
         for fallback in wanted.fallbacks:
             try:
                 self._build(wanted, platforms)
@@ -78,12 +113,10 @@ class Environments:
                 self._note(f"note: items get {instead}: {error.message}")
             if wanted.is_optional:
                 asked = tuple(spec for spec in self._options.programs if spec != NODES_OWN)
-                wanted = Requirements(wanted.origin, None, programs=asked, wishes=wanted.wishes)
+                wanted = Requirements(wanted.origin, None, programs=asked, wishes=wanted.wishes, users=wanted.users)
             wanted = wanted._replace(listed=fallback)
         else:
             self._build(wanted, platforms)
-        for key in self._without_programs - self.programs.keys() if self.programs else ():  # they use their own
-            self.programs[key] = self._store(Content.of(conda_archive.joined(())[1]))
 
     def _with_users_versions(
         self, wanted: Requirements, platforms: Sequence[targets.Target], hosts: Hosts
@@ -112,7 +145,7 @@ class Environments:
         self.granted.update(wish.package for wish in wanted.wishes if wish.version)
         lacking = (wish for wish in wanted.wishes if not wish.version and wish.package != "coreutils")
         # The node's Python may not load with the user's libraries, so it serves only packages that the user lacks.
-        has_list = wanted.origin is not None and not wanted.series
+        has_list = wanted.origin is not None and wanted.is_listed
         if hosts.have_containers and not (wanted.programs or self._options.requirements):
             self.uses_own_python = not (has_list and imported.of_calls(self._pythons).lacking)
         wanted = Requirements(None, None) if self.uses_own_python else wanted
@@ -134,17 +167,19 @@ class Environments:
     def _build(self, wanted: Requirements, platforms: Sequence[targets.Target]) -> None:
         """Builds for each platform, and adds a Python from conda-forge if no node's own one will do."""
         fitting = [platform for platform in platforms if targets.fits(platform.python.version, wanted.python)]
+        if series := _users_series(wanted):
+            fitting = [platform for platform in platforms if platform.python.series == series]
         is_needed = wanted.file or wanted.listed or wanted.programs or len(fitting) < len(platforms)
         if not (is_needed or (wanted.wishes and platforms)):
             return
         if not platforms:
             remedy = "join one, or upgrade them: cloudlessctl get nodes"
             raise FailedPrecondition("no node can run batches", reason="NoNodes", remedy=remedy)
-        names_python = "python" in map(_package, wanted.programs)
+        names_python = series or "python" in map(_package, wanted.programs)
         if not fitting and not names_python:
             self._note(f"note: no node has a Python {wanted.python}, which {wanted.origin} requires, so one goes along")
             wanted = wanted._replace(programs=(*wanted.programs, f"python={_series_for(wanted)}"))
-            names_python = True
+            names_python = "python"
         failures = []
         for target in platforms:
             try:
@@ -154,6 +189,9 @@ class Environments:
                     raise
                 failures.append(error)
         if len(failures) == len(platforms):
+            if series:
+                other = f"--with python=3.X takes another Python than your {series}, and --with {NODES_OWN} the nodes'"
+                failures[0].remedy = f"{failures[0].remedy}; {other}"
             if names_python or self._options.image:  # the Python is already chosen
                 raise failures[0]
             if not (series := _series_with_wheels(wanted, zip(platforms, failures, strict=True), self._note)):
@@ -172,14 +210,20 @@ class Environments:
             found = self._programs(wanted, python)
         if found is not None:
             python = python._replace(version=found.python or python.version)
+        if (series := _users_series(wanted)) and python.series != series:
+            with_python = wanted._replace(programs=(*wanted.programs, f"python={series}"))
+            self._build_for(target, with_python, is_partial=is_partial)
+            return
         if not targets.fits(python.version, wanted.python):
             what = f"{wanted.origin} requires Python {wanted.python}, not {python}"
             raise FailedPrecondition(what, reason="BuildFailed", remedy=f"use --with python={_series_for(wanted)}")
         if wanted.file or wanted.listed or is_partial:
             installed = self._packages(wanted, python, found.distributions if found else ())
             self.packages[target.key] = self._store(installed.content)
+            self.archives.append(installed.content)
         if found is not None:
             self.programs[target.key] = self._store(found.content)
+            self.archives.append(found.content)
         else:
             self._without_programs.add(target.key)
 
@@ -231,14 +275,14 @@ class Environments:
     def _packages(self, wanted: Requirements, python: Interpreter, provided: Collection[str]) -> Entry:
         """Returns the archive of the wanted Python packages, from the cache or else newly installed. Packages from this
         machine's files are installed each time, because they change without their list."""
-        assert wanted.origin is not None
+        wanted = wanted._replace(origin=(origin := wanted.origin or Path("the command")))
         with tempfile.TemporaryDirectory(prefix="cloudless-map-") as scratch:
             listed, directory = _list_file(wanted, Path(scratch)), Path(scratch, "packages")
             if not listed.exists():
                 return environment_cache.keep(archive(directory))
             if not python.version:
                 raise targets.unknown_python(self._options)
-            lists = environment_cache.lists_in(listed, home := wanted.origin.parent)
+            lists = environment_cache.lists_in(listed, home := origin.parent)
             kind = python, sorted(provided), bool(self._options.image), *wanted.constraints
             key = environment_cache.key_of(lists, home.absolute(), *kind)
             if (entry := environment_cache.load(key)) is None:
@@ -305,6 +349,14 @@ def _anchored(line: str, home: Path) -> str:
     return f"{included[1]} {(home / included[2]).as_uri()}" if included else line
 
 
+def _users_series(wanted: Requirements) -> str:
+    """Returns the series of the user's Python, unless the batch asks for another."""
+    python = wanted.users and wanted.users.python
+    if not python or "python" in map(_package, wanted.programs) or not targets.fits(python.version, wanted.python):
+        return ""
+    return python.series
+
+
 def _series_for(wanted: Requirements) -> str:
     """Returns the preferred Python series that meets the requirement. Raises FailedPrecondition if none does."""
     for series in _SERIES:
@@ -326,7 +378,7 @@ def _series_with_wheels(
         if not compiled or wanted.origin is None or not programs.supports(target.python):
             continue
         note(f"looking for a Python for which {', '.join(sorted(compiled))} has a wheel")
-        for series in sorted(_SERIES, key=lambda series: series != wanted.series):
+        for series in _SERIES:
             if series == target.python.series or not targets.fits(series, wanted.python):
                 continue
             with tempfile.TemporaryDirectory(prefix="cloudless-map-") as scratch:

@@ -7,20 +7,23 @@ import re
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cloudless.batch.files import imports
 from cloudless.batch.software.calls import Call
+
+if TYPE_CHECKING:
+    from cloudless.batch.software.installed import Installation
 
 _IMPORT: Final = re.compile(r"(?:^|;)\s*(?:from\s+(\w+)|import\s+([\w., ]+))", re.MULTILINE)
 
 
 class Imported(NamedTuple):
-    """Holds the lines of a requirements file, and the series of the user's Python."""
+    """Holds the lines of a requirements file, and the user's Python."""
 
     lines: tuple[str, ...] = ()
     fallbacks: tuple[tuple[str, ...], ...] = ()
-    series: str = ""
+    python: Installation | None = None
     lacking: tuple[str, ...] = ()  # the modules that the user's Python does not find either
 
 
@@ -41,16 +44,16 @@ def of_calls(calls: Sequence[Call]) -> Imported:
     """Returns the imported packages of these calls of Python. Raises FailedPrecondition."""
     by_python: dict[str, set[str]] = {}
     for call in calls:
-        if modules := modules_of(call):
-            by_python.setdefault(call.words[0], set()).update(modules)
+        by_python.setdefault(call.words[0], set()).update(modules_of(call))
     if not by_python:
         return Imported()
-    from cloudless.batch.software import installed  # it is slow to import, and most batches have no packages
+    from cloudless.batch.software import installed  # it is slow to import, and many batches run no Python
 
-    lines, lacking = set[str](), set[str]()
+    lines, lacking, first = set[str](), set[str](), None
     for python, modules in by_python.items():
         found = installed.Installation.of_program(python, modules)
-        names = [name for providers in found.providers(modules).values() for name in providers]
-        lines.update(found.pinned(names, with_editable=True))
+        names = [name for providers in found.providers(modules).values() for name in providers] if modules else []
+        lines.update(found.pinned([*names, *found.plugins(modules)], with_editable=True))
         lacking.update(modules - found.origins.keys())
-    return Imported(tuple(sorted(lines)), installed.without_builds(sorted(lines)), found.series, tuple(sorted(lacking)))
+        first = first or (found if found.program else None)
+    return Imported(tuple(sorted(lines)), installed.without_builds(sorted(lines)), first, tuple(sorted(lacking)))

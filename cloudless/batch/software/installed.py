@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import json
 import os
 import re
 import shutil
 import subprocess
 import sys
+import tempfile
 import urllib.parse
 import urllib.request
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -38,6 +40,24 @@ print(json.dumps(["%d.%d.%d" % sys.version_info[:3], sys.path, origins]))
 """
 
 
+# It imports the modules, and prints the top-level names that they look for.
+_SPY: Final = """\
+import os, sys
+sys.path[:] = filter(None, sys.path)
+class Spy:
+    def find_spec(name, path=None, target=None):
+        os.write(found, name.partition(".")[0].encode() + b" ")
+found = os.dup(1)
+os.dup2(2, 1), sys.meta_path.insert(0, Spy)
+for name in sys.argv[1:]:
+    try:
+        __import__(name)
+    except BaseException:
+        pass
+os._exit(0)
+"""
+
+
 @dataclass(frozen=True)
 class Installation:
     """Describes a Python, by default this one. `origins` has the file of each module that was asked for and found."""
@@ -45,6 +65,7 @@ class Installation:
     version: str = ".".join(map(str, sys.version_info[:3]))
     path: list[str] = field(default_factory=lambda: sys.path)
     origins: Mapping[str, str] = field(default_factory=dict)
+    program: str = ""
 
     @classmethod
     def of_program(cls, python: str, modules: Collection[str]) -> Installation:
@@ -54,7 +75,8 @@ class Installation:
         try:
             command = [program, "-c", _PROBE, *modules]
             said = subprocess.run(command, input=b"", capture_output=True, check=True, timeout=60).stdout
-            return cls(*json.loads(said.strip().rpartition(b"\n")[2]))
+            version, path, origins = json.loads(said.strip().rpartition(b"\n")[2])
+            return cls(version, path, origins, program)
         except (OSError, ValueError, TypeError, subprocess.SubprocessError):
             what = f"{program} does not tell which packages it has"
             remedy = "list the script's packages in a requirements.txt, or use -r none"
@@ -64,8 +86,33 @@ class Installation:
     def series(self) -> str:
         return self.version.rpartition(".")[0]
 
+    def looked_for_by(self, modules: Collection[str]) -> set[str]:
+        """Imports those of the modules that are installed packages, and returns the names that they look for."""
+        installed = [name for name in modules if "-packages" in self.origins.get(name, "")]
+        with contextlib.suppress(OSError, subprocess.SubprocessError), tempfile.TemporaryDirectory() as scratch:
+            command = [os.path.abspath(self.program), "-c", _SPY, *installed]
+            done = subprocess.run(command, input=b"", capture_output=True, cwd=scratch, timeout=120)
+            return set(done.stdout.decode().split())
+        return set()
+
     def providers(self, modules: Collection[str]) -> dict[str, list[str]]:
-        """Returns the installed distributions that have each of these top-level modules.
+        """Returns the installed distributions that have each of these top-level modules."""
+        return {module: names for module, names in self.modules.items() if module in modules}
+
+    def plugins(self, modules: Collection[str]) -> list[str]:
+        """Returns the installed distributions with entry points that one of the modules may load unasked."""
+        prefixes = tuple(f"{module}{end}" for module in modules for end in (".", "_", "11"))  # as in pytest11
+        found = metadata.distributions(path=self.path) if modules else ()
+        return [each.name for each in found if any(group.startswith(prefixes) for group in each.entry_points.groups)]
+
+    def constraints(self) -> tuple[str, ...]:
+        """Returns the installed versions that an index can have."""
+        pins = {each.name: _pin(each.name, each) for each in reversed([*metadata.distributions(path=self.path)])}
+        return tuple(sorted(pin for name, pin in pins.items() if name and "@" not in pin and "+" not in pin))
+
+    @functools.cached_property
+    def modules(self) -> dict[str, list[str]]:
+        """Returns the distributions of each installed top-level module.
 
         `metadata.packages_distributions` has the same answer, but checks every installed file, which takes seconds."""
         found: dict[str, list[str]] = {}
@@ -74,10 +121,10 @@ class Installation:
             names = set(_TOP_LEVEL.findall(listed))
             if source := _editable_source(distribution):  # its RECORD may list only a .pth file
                 installed = tuple(os.path.join(entry, "") for entry in self.path if entry.endswith("-packages"))
-                inside = (name for name, origin in self.origins.items() if Path(origin).is_relative_to(source))
-                names.update(name for name in inside if not self.origins[name].startswith(installed))
-            for module in names.intersection(modules):
-                found.setdefault(module, []).append(distribution.name)
+                inside = (module for module, origin in self.origins.items() if Path(origin).is_relative_to(source))
+                names.update(module for module in inside if not self.origins[module].startswith(installed))
+            for module in names if (name := distribution.name) else ():
+                found.setdefault(module, []).append(name)
         return found
 
     def pinned(self, lines: Iterable[str], *, with_editable: bool) -> tuple[str, ...]:

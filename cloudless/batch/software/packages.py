@@ -45,7 +45,8 @@ class Requirements(NamedTuple):
     is_optional: bool = False  # a project's file that the user has not named
     refusal: InvalidArgument | None = None  # why such a file cannot be used
     fallbacks: tuple[tuple[str, ...], ...] = ()  # other lines to try in turn, if the packages cannot be installed
-    series: str = ""  # of the user's Python, which goes along if that of the nodes will not do
+    users: imported.Imported | None = None  # what the user's Python has, if a local loop could run with that
+    is_listed: bool = True  # a file states the packages
     wishes: tuple[Wish, ...] = ()  # for the programs that the command runs
     needs_system: bool = False  # the command reads files in the user's /usr or /etc
     notes: tuple[str, ...] = ()
@@ -73,8 +74,12 @@ def requirements_of(script: Path | None, options: MapOptions, command: Sequence[
         pythons = [calls.Call(["python", str(script)], is_typed=True)]
     found = _stated(script or next(filter(None, (call.script for call in pythons)), None), options)
     has_list = found is not None or options.programs or "PATH" in options.env
+    users = imported.of_calls(pythons if _takes_packages(options) and options.requirements is not False else ())
     if options.requirements is None and _takes_packages(options) and (found is None or found.is_optional):
-        found = _with_imported(found, pythons)
+        found = _with_imported(found, users, pythons)
+    is_stated = found is not None and found.origin is not None and found.is_listed and (users.lacking or found.programs)
+    if made and users.python and not (is_stated or options.image or NODES_OWN in options.programs):
+        found = (found or Requirements(None, None))._replace(users=users)
     found = _with_programs(found, options)
     wished = () if options.image or NODES_OWN in options.programs else wishes.of_calls(made, only_known=bool(has_list))
     return (found or Requirements(None, None))._replace(wishes=wished) if wished else found
@@ -107,10 +112,11 @@ def _with_programs(found: Requirements | None, options: MapOptions) -> Requireme
     )
 
 
-def _with_imported(project: Requirements | None, pythons: Sequence[calls.Call]) -> Requirements | None:
+def _with_imported(
+    project: Requirements | None, found: imported.Imported, pythons: Sequence[calls.Call]
+) -> Requirements | None:
     """Returns the imported packages, at the user's versions. They stand in for a project's file only if that cannot be
     used, and the user has them all."""
-    found = imported.of_calls(pythons)
     if project is not None and project.refusal is None:
         return project if found.lacking else project._replace(fallbacks=(found.lines, *found.fallbacks))
     notes = []
@@ -125,7 +131,7 @@ def _with_imported(project: Requirements | None, pythons: Sequence[calls.Call]) 
         return Requirements(None, None, notes=tuple(notes)) if notes else None
     origin, text = pythons[0].script or Path("the command"), "\n".join(found.lines).encode()
     return Requirements(
-        origin, text, listed=found.lines, fallbacks=found.fallbacks, series=found.series, notes=tuple(notes)
+        origin, text, listed=found.lines, fallbacks=found.fallbacks, is_listed=False, notes=tuple(notes)
     )
 
 

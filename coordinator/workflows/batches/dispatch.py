@@ -37,6 +37,7 @@ COPIES_MAX: Final = 2
 SLOW_MS_MIN: Final = 500
 SLOW_PERCENT: Final = 120  # of the time that the idle node would take
 _ITEMS_BYTES_MAX: Final = 2**20
+_OF_ITS_CLIENT: Final = (batches.INPUT_MISSING, batches.MODULE_MISSING, batches.SYSTEM_MISSING)
 _OF_ITS_NODE: Final = (batch_files.FILE_NOT_SENT, batch_files.NO_TRUE_VIEW, batches.PROGRAM_MISSING)
 _CHECKPOINT: Final = "checkpoint"
 
@@ -165,7 +166,7 @@ class _Exchange:
             return
         failure = Failure(result.code or "Failed", result.message)
         # Another attempt would miss the input too, and the node is not at fault. The client sends the item again.
-        retries = 0 if result.code in (batches.INPUT_MISSING, batches.SYSTEM_MISSING) else None
+        retries = 0 if result.code in _OF_ITS_CLIENT else None
         if result.code in _OF_ITS_NODE:  # it costs no retry, but each node gets the item only once
             may_start = not (self._worker.each.at_most_once and result.duration_ms)
             has_other = not self._candidates.issubset((*token.failed_on, self._node))

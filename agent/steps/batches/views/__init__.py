@@ -13,4 +13,5 @@ tree       one such copy of the project
 watch      what an item has opened and changed there
 lookups    the paths that it has looked up
 beyond     what it has missed outside the project
+compressed finds the path of its copy in a compressed result
 """

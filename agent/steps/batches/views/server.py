@@ -35,7 +35,9 @@ _SLAVE_TREE, _READ_ONLY_NO_DEVICES = 0x84000, 7
 _SIGKILL = 1 << 8  # in a mask of signals
 _CHECK_MS = 1000
 STOP = "stop"  # asks the agent to end the item of a slot, and has no answer
-_ENDS_ITEM = ("!SystemFileMissing ", "!ProgramMissing ")  # it will run again, so it should do nothing more
+# The item will run again, so it should do nothing more.
+_ENDS_ITEM = ("!SystemFileMissing ", "!ProgramMissing ", "!ModuleMissing ", "!NoTrueView ")
+_IMPORTING = ".cloudless-import-"  # as in `facts`, which this program does not import
 
 
 class _Unknown(Exception):
@@ -66,6 +68,7 @@ class _Files:
         self._nodes: list[tuple[str, Entry]] = [("/", (stat.S_IFDIR | 0o755, 0, 0, ""))] * 2
         self._logged: dict[int, set[bytes]] = {}
         self._numbers: dict[str, int] = {}
+        self._importing: dict[int, str] = {}  # by thread: the directory that it is about to list for Python's modules
         self._listed: dict[str, list[tuple[str, Entry]]] = {}
         self._page = functools.cache(self._encoded_page)
         self.handlers: dict[int, Callable[[int, int, bytes], bytes]] = {
@@ -119,6 +122,9 @@ class _Files:
     def _look_up(self, parent: int, pid: int, body: bytes) -> bytes:
         """The kernel keeps only directories and what is not logged, so that each item's test for a file is."""
         directory, name = self._nodes[parent][0], os.fsdecode(body[:-1])
+        if name.startswith(_IMPORTING):
+            self._importing[pid] = directory
+            raise _failure(errno.ENOENT)
         path, listing = os.path.join(directory, name), self.known.get(("listing", directory))
         entry = listing.get(name) if isinstance(listing, dict) else None
         if entry is None or entry[1] < 0:
@@ -156,8 +162,10 @@ class _Files:
         if (path := self._nodes[node][0]) not in self._listed:
             dots = dict.fromkeys((".", ".."), self._nodes[node][1])
             self._listed[path] = list((dots | self._answer("listing", path, pid, dict)).items())
-        self._log(pid, path, "*")
-        return self._page(path, *struct.unpack_from("=QQI", body)[1:])
+        offset, size = struct.unpack_from("=QQI", body)[1:]
+        if not offset and self._importing.pop(pid, None) != path:
+            self._log(pid, path, "*")
+        return self._page(path, offset, size)
 
     def _encoded_page(self, path: str, offset: int, size: int) -> bytes:
         listed, found = self._listed[path], bytearray()

@@ -11,7 +11,8 @@ from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.batches.views import network, tree, watch
 from cloudless.api.v1 import batch_pb2 as pb
 from cloudless.archive.tarstream import END, Entry, Kind, header, padding
-from cloudless.batch.files import access
+from cloudless.batch.core.facts import FOR_ALL
+from cloudless.batch.files import access, named
 from cloudless.testing.missing import missing
 from cloudless.testing.waiting import eventually
 from cloudless.testing.warm_node import Node
@@ -324,3 +325,17 @@ async def test_a_stored_batch_of_release_0_3_has_no_directory(node):
     async with node.agent("./job {}", files=archive_of(node, ("job", b"cp $1 out")), directory="", home=""):
         node.offer("in/a", f=node.store([b"content"]))
         assert (await outcome(node))[1] == {"files/out": "content"}
+
+
+@only_mounted
+@pytest.mark.parametrize(("code", "is_listed"), [("", False), ("os.listdir()", True), ("os.system('ls')", True)])
+async def test_a_listing_of_a_scripts_directory_is_noted_unless_it_is_the_importers(node, code, is_listed):
+    Path("helper.py").touch()
+    Path("job.py").write_text(f"import os, helper\n{code}")
+    node.start_client()
+    node.answers.project.layout.runs_python = True
+    files = node.store([node.answers.for_all(named.Named()).encode()], FOR_ALL)
+    async with node.agent("python job.py; python job.py # {}", files=files):
+        node.offer_file("input")
+        result, found = await node.result()
+    assert (result.code, os.getcwd() in json.loads(found["notes"]).get("listed", ())) == ("", is_listed)

@@ -15,7 +15,7 @@ import time
 import venv
 import zipfile
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock
 
 import pytest
 
@@ -29,9 +29,10 @@ from cloudless.batch.core import relocation
 from cloudless.batch.core.artifacts import Packer
 from cloudless.batch.core.facts import Facts
 from cloudless.batch.model import MapOptions, MapResult
-from cloudless.batch.software import packages, targets
+from cloudless.batch.software import packages, targets, variables
 from cloudless.batch.software.environments import Environments
 from cloudless.batch.software.hosts import Hosts
+from cloudless.batch.software.optional import OptionalPackages
 from cloudless.batch.submission import Submitter
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import FailedPrecondition, InvalidArgument
@@ -44,6 +45,7 @@ from cloudless.testing.package_files import PLACEHOLDER, conda_package, source_d
 from cloudless.testing.waiting import until
 
 OLD, NEW, TERMUX, PI = "3.11-x86_64-gnu", "3.13-aarch64-gnu", "3.12-aarch64-android", "3.11-armv7l-gnu"
+LIKE_USERS = f"3.{sys.version_info.minor}-x86_64-gnu"
 WHEELS, CHANNEL = Path("wheels"), Path("channel")
 
 
@@ -81,7 +83,7 @@ class Batch:
         built = Environments(options, store=self._store, note=self.notes.append)
         nodes = [{"batch.python": each, "batch.versions": versions} for each in platforms]
         built.build(wanted, targets.targets_of(nodes, options), hosts or Hosts())
-        self.uses_system = built.uses_system
+        self.uses_system, self.archives = built.uses_system, built.archives
         env = {**wanted.variables, **options.env}
         self.each = BatchCommand(packages=built.packages, programs=built.programs, env=env)
 
@@ -286,12 +288,69 @@ def test_without_a_list_items_get_what_is_imported_at_the_versions_of_the_users_
     wheel(WHEELS, "tool", "2"), wheel(WHEELS, "base", "2")
     Path("work.py").write_text("import json, helper\n")
     Path("helper.py").write_text("import tool, nowhere\n")
-    batch = Batch(OLD, command=["python", "work.py", "{}"])
-    assert (batch.modules(OLD), batch.run(OLD, "tool; base").split()[::2]) == (["base", "tool"], ["1", "1"])
+    batch = Batch(LIKE_USERS, command=["python", "work.py", "{}"])
+    assert batch.modules(LIKE_USERS) == ["base", "tool"]
+    assert batch.run(LIKE_USERS, "tool; base").split()[::2] == ["1", "1"]
     assert "imports nowhere, which your python does not find" in batch.notes[0]
     for command in (["tool {} | wc"], ["python", "-m", "tool"], ["python3", "-c", "import os, tool.x as y"]):
         wanted = packages.requirements_of(None, MapOptions(), command)
         assert (wanted.listed, wanted.wishes) == (("base==1", "tool==1"), ())
+
+
+@pytest.mark.parametrize(("line", "version"), [("tool", "1"), ("tool>=1", "1"), ("tool>1", "2")])
+def test_where_a_list_leaves_a_choice_items_get_the_users_version(line, version, monkeypatch):
+    user_has(monkeypatch, wheel(WHEELS, "tool"))
+    wheel(WHEELS, "tool", "2")
+    Path("requirements.txt").write_text(line)
+    batch = Batch(LIKE_USERS, command=["python", "work.py"])
+    assert batch.run(LIKE_USERS, "tool").split()[0] == version
+    assert ("other versions than you have" in batch.notes[-1]) == (version == "2")
+
+
+def test_items_get_the_series_of_the_users_python_or_none_runs(monkeypatch):
+    monkeypatch.setenv("CONDA_CHANNEL_ALIAS", Path.cwd().as_uri())
+    user_has(monkeypatch, wheel(WHEELS, "tool"))
+    command, own = ["python", "-c", "pass"], f"3.{sys.version_info.minor}.1"
+    conda_package(Path("conda-forge"), "python", {"bin/python": "#!/bin/sh\necho other"}, version="3.11.1")
+    assert Batch(LIKE_USERS, command=command).each == BatchCommand()
+    assert list(Batch(LIKE_USERS, TERMUX, command=command).each.packages) == [LIKE_USERS]
+    assert Batch(OLD, command=command, hosts=some_hosts()._replace(have_containers=True)).uses_system
+    with pytest.raises(FailedPrecondition) as refused:
+        Batch(OLD, command=command)
+    assert "--with none" in refused.value.remedy
+    assert packages.requirements_of(None, MapOptions(programs=["none"]), command) is None
+    assert Batch(OLD, command=command, programs=["python=3.11"]).run(OLD, "python") == "other"
+    Path("nodes").rename("earlier")
+    conda_package(Path("conda-forge"), "python", {"bin/python": f"#!/bin/sh\necho {own}"}, version=own)
+    batch = Batch(OLD, LIKE_USERS, command=command)
+    assert batch.run(OLD, "python") == own
+    assert batch.run(LIKE_USERS, "python -c 'print(7)'") == "7"
+
+
+def test_one_missed_module_brings_all_that_the_imports_look_for_and_the_next_batch_has_them(monkeypatch):
+    with zipfile.ZipFile(tool := wheel(WHEELS, "tool"), "a") as archive:
+        archive.writestr("tool/__init__.py", "import importlib.util; importlib.util.find_spec('fast')")
+    user_has(monkeypatch, tool, *(wheel(WHEELS, name) for name in ("fast", "late", "plugin", "unused")))
+    (plugin,) = Path("mine").glob("lib/*/site-packages/plugin-*/entry_points.txt")
+    plugin.unlink(), plugin.write_text("[tool.formats]\nx = plugin:main\n")
+    wanted = packages.requirements_of(None, MapOptions(), ["python", "work.py"])
+    assert wanted.listed == ("plugin==1", "tool==1")
+    new = functools.partial(OptionalPackages, wanted.users.python, wanted.users.lines, wanted.text)
+    optional = new()
+    assert [optional.add([name]) for name in ("absent", "late", "late")] == [False, True, False]
+    optional.remember()
+    assert new().applied_to(wanted).listed == ("fast==1", "late==1", "plugin==1", "tool==1")
+
+
+def test_a_variable_that_compiled_code_reads_is_found_in_packages_and_programs(monkeypatch):
+    monkeypatch.setenv("CONDA_CHANNEL_ALIAS", Path.cwd().as_uri())
+    conda_package(Path("conda-forge"), "show", {"bin/show": "\0QUALITY\0 mentions OTHER"})
+    with zipfile.ZipFile(wheel(WHEELS, "tool"), "a") as archive:
+        archive.writestr("_tool.so", "\0THREADS\0")
+    Path("requirements.txt").write_text("tool")
+    archives = Batch(OLD, programs=["show"]).archives
+    for _ in ("searched", "remembered"):
+        assert variables.in_archives(archives, {"QUALITY", "THREADS", "OTHER"}) == ["QUALITY", "THREADS"]
 
 
 def test_a_special_build_is_used_if_it_can_be_had(monkeypatch):
@@ -383,7 +442,7 @@ def test_a_program_that_an_item_lacked_is_added_once_and_only_if_the_user_has_it
         conda_package(Path("conda-forge"), name, {f"bin/{name}": ""}, version="20.1")
     nodes = control_pb2.ListNodesResponse()
     nodes.nodes.add().node.device.features.add(name="batch.python", detail=OLD, available=True)
-    remote, supply = Mock(call=Mock(return_value=nodes)), Mock()
+    remote, supply = Mock(call=Mock(return_value=nodes)), MagicMock()
     submitter = Submitter(
         remote, BatchCommand(), Facts, None, MapOptions(), bucket="", activity=print, note=print, supply=supply
     )

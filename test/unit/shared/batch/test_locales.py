@@ -44,3 +44,11 @@ async def test_a_node_takes_no_items_in_a_locale_that_only_a_mac_has(tmp_path, m
                 await environment.install(root, Mock(), users_locale)
         else:
             await environment.install(root, Mock(), users_locale)
+
+
+@pytest.mark.parametrize("library", ["android", "musl"])
+async def test_a_node_whose_library_ignores_locales_takes_no_items_that_need_one(library):
+    each = BatchCommand(env={"LANG": "en_US.UTF-8"}, home="/home/user")
+    environment = Environment(each, platform=f"3.14-aarch64-{library}", own_python=True, seen_at="")
+    with pytest.raises(InvalidArgument, match="lacks your locale en_US"):
+        await environment.install(-1, Mock())

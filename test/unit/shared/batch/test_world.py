@@ -76,8 +76,9 @@ def test_a_node_without_the_locale_takes_the_users(item, monkeypatch, tmp_path):
     assert item("printf 'b\\nC\\n' | sort | xargs", {"LANG": "de_DE.UTF-8"}, users_locale=users_locale) == b"b C\n"
 
 
-def test_a_locale_that_the_node_cannot_make_is_still_unicode(item):
-    assert item("printf ä | wc -m", {"LC_CTYPE": "UTF-8", "LANG": "../../x"} | {"LC_ALL": "xx_YY.UTF-8"}) == b"1\n"
+def test_a_locale_that_neither_the_user_nor_the_node_has_is_still_unicode(item):
+    exported = {"LC_CTYPE": "UTF-8", "LANG": "../../x", "LC_ALL": "xx_YY.UTF-8"}
+    assert item("printf ä | wc -m", exported, users_locale=AsyncMock(return_value=locales.packed({}))) == b"1\n"
 
 
 def test_variables_arrive_unchanged_unless_the_item_has_them_or_they_describe_the_users_machine(item):
