@@ -51,6 +51,8 @@ def run(
     """Runs the command for each input that has no result yet, and returns a summary. Blocks. A failed item is no error.
     Raises CloudlessError, and OSError for a local file."""
     _check(command, options)
+    if options.python and not options.image:
+        options = dataclasses.replace(options, programs=(*options.programs, f"python={options.python}"))
     state.remove_old_records()
     merge_log.recover()
     catalogue, recipe = Catalogue(), identity.recipe_of(command, options)

@@ -44,6 +44,8 @@ def test_a_program_comes_unasked_and_an_unknown_one_leaves_no_batch(pool):
     assert out == "8000\n"
     _, said = pool.map("a.wav", "--with", "sox=0.0.1", "--", "soxi", status=FailedPrecondition.exit_code)
     assert "conda-forge has no package sox" in said
+    _, said = pool.map("a.wav", "--python", "3.0", "--", "true", status=FailedPrecondition.exit_code)
+    assert "conda-forge has no package python 3.0" in said
     assert pool.fabric.get("workflows") == []
 
 

@@ -103,7 +103,7 @@ def map_(
             help="requirements.txt, pyproject.toml, environment.yml, or `none`.  [default: the script's]",
         ),
     ] = "",
-    python: Annotated[str, _flag("--python", metavar="VERSION", help="The image's Python, for packages.")] = "",
+    python: Annotated[str, _flag("--python", metavar="VERSION", help="The Python to use, or that of --image.")] = "",
     env: Annotated[tuple[str, ...], _flag("-e", "--env", metavar="NAME=VALUE", help="Set a variable.")] = (),
     secret: Annotated[
         tuple[str, ...], _flag("--secret", metavar="NAME", help="Set a secret's keys as variables.")
