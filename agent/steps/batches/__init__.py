@@ -6,6 +6,7 @@ estimates  how long items and their transfers take, and how many to fetch ahead
 runner     stages items and stores their results
 slots      starts them in their views, and takes them out
 script     the shell script that starts an item
+venv       its virtual environment, in which Python reports what it misses
 transfers  reads files through the cache, and serves them to other nodes
 routes     chooses between the client, other nodes and the coordinators; it touches no file
 directory  the directory that the agent shares with the replica
