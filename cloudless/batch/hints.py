@@ -27,7 +27,7 @@ _BY_CODE: Final = {
     batches.SYSTEM_MISSING: "your own Linux machines with containers can show that file, if --include names it; "
     "`--with none` runs items without your system",
     batches.MODULE_MISSING: "`--with none` runs items without the packages that they only look for",
-    batch_files.NO_TRUE_VIEW: "your own machines with containers show items all your files at their own paths",
+    batch_files.NO_TRUE_VIEW: "your own machines with containers give items your variables and your paths",
 }
 
 

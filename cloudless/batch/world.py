@@ -26,17 +26,17 @@ _NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _ZONE_IN_PATH: Final = re.compile(r"/zoneinfo[^/]*/(?:posix/)?(.+)")
 # These describe the user's machine, shell, desktop or installations, and would be wrong on a node.
 _OF_THIS_MACHINE: Final = re.compile(
-    r"""_|__.*|PATH|HOME|TMPDIR|TEMP|TMP|PWD|OLDPWD|SHLVL|SHELL|SHELLOPTS|BASHOPTS|BASH_.*|ENV|IFS|PS[0-4]|PROMPT.*
-    |HOSTNAME|MAIL|TERM|TERM_.*|TERMINFO.*|COLORTERM|COLUMNS|LINES|LS_COLORS|LESS.*|PAGER|EDITOR|VISUAL|BROWSER
+    r"""_|__.*|PATH|HOME|TMPDIR|PWD|OLDPWD|SHLVL|SHELL|SHELLOPTS|BASHOPTS|BASH_.*|IFS|PS[0-4]|PROMPT_(COMMAND|DIRTRIM)
+    |HOSTNAME|TERM|TERM_.*|TERMINFO.*|COLORTERM|LS_COLORS|LESS(OPEN|CLOSE|_.*)?|PAGER|EDITOR|VISUAL|BROWSER
     |(WAYLAND_)?DISPLAY|XAUTHORITY|SESSION_MANAGER|DESKTOP_.*|WINDOWID|STY|TMUX.*|INVOCATION_ID|JOURNAL_STREAM
-    |(SSH|SUDO|GPG|XDG|DBUS|GNOME|KDE|GTK|QT|SYSTEMD|XPC|VSCODE|ITERM|WSL2?|WT|TERMUX|ANDROID|HOMEBREW|NIX)_.*
+    |(SSH|SUDO|XDG|DBUS|GNOME|KDE|GTK|SYSTEMD|XPC|VSCODE|ITERM|WSL2?|WT|TERMUX|ANDROID|HOMEBREW|NIX)_.*
     |(LD|DYLD|CLOUDLESS|_?CONDA|_CE|MAMBA|PIXI|PYENV|NVM|RBENV|ASDF|MISE)_.*|VIRTUAL_ENV.*
     |PYTHON(HOME|STARTUP|USERBASE|DONTWRITEBYTECODE|PYCACHEPREFIX)
-    |(JAVA|R|GEM|CUDA|MAGICK|HF|TORCH)_HOME|R_LIBS.*|GEM_PATH|GOROOT|PREFIX|(MAN|INFO|LOC|NLS|GCONV_)PATH|TZDIR
+    |(JAVA|R|GEM|CUDA|MAGICK|HF|TORCH)_HOME|R_LIBS.*|GEM_PATH|GOROOT|(MAN|INFO|LOC|NLS|GCONV_)PATH|TZDIR
     |(CUDA|NVIDIA|ROCR|HIP)_VISIBLE_DEVICES|SSL_CERT_(FILE|DIR)|(REQUESTS|CURL)_CA_BUNDLE|PYTHONTZPATH
-    |NODE_EXTRA_CA_CERTS|OPENSSL_CONF
+    |NODE_EXTRA_CA_CERTS|OPENSSL_CONF|GPG_(TTY|AGENT_INFO)|GRPC_VERBOSITY
     |(GDAL|PROJ)_(DATA|LIB|DRIVER_PATH)|GSETTINGS_.*|XML_CATALOG_FILES
-    |(LOCAL)?APPDATA|COMSPEC|PATHEXT|SYSTEM(ROOT|DRIVE)|WINDIR|PROGRAM(DATA|FILES|W6432)|USERPROFILE|OS""",
+    |(LOCAL)?APPDATA|COMSPEC|PATHEXT|SYSTEM(ROOT|DRIVE)|WINDIR|PROGRAM(DATA|FILES|W6432)|USERPROFILE""",
     re.VERBOSE,
 )
 # These name directories, and hold again where items have the user's system.
@@ -52,7 +52,12 @@ _OF_TOOLS: Final = """
     PYTHONHASHSEED PYTHONIOENCODING PYTHONOPTIMIZE PYTHONUNBUFFERED PYTHONUTF8 SOURCE_DATE_EPOCH POSIXLY_CORRECT
     TIME_STYLE QUOTING_STYLE BLOCK_SIZE BLOCKSIZE GZIP BZIP2 XZ_OPT XZ_DEFAULTS
 """
-_LOCAL_PROXY: Final = re.compile(r"(?i)\w+_proxy=(\w+://)?([^/]*@)?(localhost|127\.[0-9.]+|\[::1\])(:[0-9]+)?/?")
+# Users choose these names too, so the value tells whether one describes this machine.
+_WITH_LOCAL_VALUE: Final = re.compile(
+    r"""(?i:\w+_proxy)=(\w+://)?([^/]*@)?(localhost|127\.[0-9.]+|\[::1\])(:[0-9]+)?/?
+    |(ENV|MAIL|PREFIX|TEMP|TMP)=(/|[A-Za-z]:\\).*|OS=Windows_NT|PROMPT=.*\$[PG].*|QT_\w+=(?!offscreen).*""",
+    re.VERBOSE,
+)
 _CREDENTIAL_NAME: Final = re.compile(r"(?i)(KEY|TOKEN|SECRET|PASS(WORD|WD|PHRASE)?|CREDENTIALS?|AUTH|DSN)(_|$)")
 _CREDENTIAL_PART: Final = re.compile(r"://[^/:@\s]*:([^/@\s]{4,})@|(?<![^\W_])((?=[a-zA-Z]*[0-9])[a-zA-Z0-9]{20,})")
 _CREDENTIAL_CHARS_MIN: Final = 8
@@ -91,7 +96,7 @@ def variables(options: MapOptions) -> dict[str, str]:
         for name, value in os.environ.items()
         if _NAME.fullmatch(name)
         and not (name in options.env or name == "TZ" or _is_setting(name))
-        and not (_OF_THIS_MACHINE.fullmatch(name) or _LOCAL_PROXY.fullmatch(f"{name}={value}"))
+        and not (_OF_THIS_MACHINE.fullmatch(name) or _WITH_LOCAL_VALUE.fullmatch(f"{name}={value}"))
     }
 
 

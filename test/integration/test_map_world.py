@@ -54,7 +54,7 @@ def test_python_on_a_lent_node_does_not_go_on_without_a_variable(pool, node):
         done = pool.run(*arguments, stdin="unset\nrate\n", env=WORLD)
     finally:
         pool.fabric.ctl("node", "own", node)
-    assert (done.returncode, done.stdout, "it reads RATE" in done.stderr) == (1, "1\n", True), done.stderr
+    assert (done.returncode, done.stdout, "your variable RATE" in done.stderr) == (1, "1\n", True), done.stderr
 
 
 def test_a_node_that_becomes_ones_own_gets_the_variables_of_a_running_batch(pool):

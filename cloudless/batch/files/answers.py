@@ -200,7 +200,7 @@ class Answers:
 
 
 def _without_variable(reader: str, name: str) -> Facts:
-    what = f"{reader} reads {name}, which only your own machines get; -e {name} sends it to all"
+    what = f'{reader} lacks your variable {name}; -e {name}="${name}" sends it to nodes that are not your own'
     if name == facts.EVERY_NAME:
-        what = f"{reader} goes through all variables, and only your own machines get yours"
+        what = f"{reader} goes through all variables, and lacks yours; only your own machines get them"
     return Facts(refusal=Refusal(batch_files.NO_TRUE_VIEW, what))

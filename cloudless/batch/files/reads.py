@@ -38,6 +38,7 @@ def in_file(file: Content, names: Collection[str]) -> list[str]:
 def among_strings(pieces: Iterable[bytes], names: Collection[str]) -> list[str]:
     """Returns the names that compiled code has as whole strings, as it needs them for getenv(3)."""
     found, end = set[str](), b""
+    names = [name for name in names if len(name) > 1]  # any data has a single letter
     for piece in pieces:
         data, end = end + piece, piece[-_NAME_BYTES_MAX:]
         found.update(name for name in names if b"\0%b\0" % name.encode() in data)

@@ -31,6 +31,7 @@ from cloudless.host.python_packages.interpreter import Interpreter
 
 # The order in which a series is taken from conda-forge: the one with the most wheels first.
 _SERIES: Final = ("3.13", "3.12", "3.14", "3.15", "3.11", "3.10", "3.9", "3.8", "3.7")
+_NOT_TO_BE_HAD: Final = re.compile(r"\bwheels?\b(?!/)|is no version of")
 _MTIME_S: Final = 946_684_800  # of every file, so that equal packages have one digest
 
 
@@ -96,10 +97,12 @@ class Environments:
             return
         try:
             self._build(wanted._replace(constraints=python.constraints()), platforms)
-        except FailedPrecondition:
+        except FailedPrecondition as error:
+            if _NOT_TO_BE_HAD.search(error.message):  # the list allows the user's version
+                raise
             self.has_users_packages = False
             self._build_with_fallbacks(wanted, platforms)
-            self._note(f"note: {wanted.origin} gives items other versions than you have installed")
+            self._note(f"note: {wanted.origin} rules out some of your installed versions, so items get others")
 
     def _build_with_fallbacks(self, wanted: Requirements, platforms: Sequence[targets.Target]) -> None:
         for fallback in wanted.fallbacks:

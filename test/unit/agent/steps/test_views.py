@@ -190,7 +190,7 @@ async def test_a_lent_node_does_not_run_a_script_that_reads_a_variable_which_it_
     node.is_own, files = False, node.start_client(withheld=["RATE"])
     node.answers.access.note_own_read(os.path.abspath("job.sh"))
     result, _ = await run(node, "sh job.sh; true", files=files)
-    assert (result.code, "reads RATE" in result.message) == ("NoTrueView", True)
+    assert (result.code, "your variable RATE" in result.message) == ("NoTrueView", True)
 
 
 async def test_an_item_waits_for_its_client_unless_that_has_left_the_answer(node):

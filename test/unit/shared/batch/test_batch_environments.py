@@ -304,7 +304,20 @@ def test_where_a_list_leaves_a_choice_items_get_the_users_version(line, version,
     Path("requirements.txt").write_text(line)
     batch = Batch(LIKE_USERS, command=["python", "work.py"])
     assert batch.run(LIKE_USERS, "tool").split()[0] == version
-    assert ("other versions than you have" in batch.notes[-1]) == (version == "2")
+    assert ("rules out some of your installed" in batch.notes[-1]) == (version == "2")
+
+
+def test_a_list_gives_no_other_version_only_because_the_users_has_no_wheel(monkeypatch):
+    user_has(monkeypatch, wheel(Path("built"), "tool"))
+    wheel(WHEELS, "tool", "2")
+    Path("requirements.txt").write_text("tool")
+    for has_other_wheel in (False, True):
+        if has_other_wheel:
+            wheel(WHEELS, "tool", tag="cp39-cp39-manylinux2014_x86_64")
+        with pytest.raises(FailedPrecondition, match="tool"):
+            Batch(LIKE_USERS, command=["python", "work.py"])
+    hosts = some_hosts()._replace(have_containers=True)
+    assert Batch(LIKE_USERS, command=["python", "work.py"], hosts=hosts).uses_system
 
 
 def test_items_get_the_series_of_the_users_python_or_none_runs(monkeypatch):

@@ -98,6 +98,16 @@ def test_variables_arrive_unchanged_unless_the_item_has_them_or_they_describe_th
         world.secret_data({"A": "1", "HUGE": "x" * 200_000})
 
 
+def test_a_name_that_systems_use_too_goes_along_with_a_value_of_the_users(monkeypatch):
+    chosen = {"COLUMNS": "50", "ENV": "test", "LESSON": "3", "OS": "mac", "PREFIX": "small_", "PROMPT": "Describe it"}
+    chosen |= {"TEMP": "0.7", "QT_QPA_PLATFORM": "offscreen", "GPG_RECIPIENT": "backup"}
+    monkeypatch.setattr(os, "environ", chosen)
+    assert world.variables(MapOptions()) == chosen
+    of_system = {"ENV": "/etc/profile", "OS": "Windows_NT", "PREFIX": "/data/usr", "PROMPT": "$P$G", "TEMP": r"C:\Temp"}
+    monkeypatch.setattr(os, "environ", of_system | {"QT_QPA_PLATFORM": "wayland", "GRPC_VERBOSITY": "NONE"})
+    assert world.variables(MapOptions()) == {}
+
+
 def test_only_credentials_are_masked():
     token = "a1" * 12
     exported = {"API_KEY": "correct-horse", "DB": "postgres://ann:hunter22@db.example/shop", "OTHER": f"hf_{token}"}
