@@ -126,7 +126,10 @@ def run(
         stack.callback(supply.close)
         summary.traffic = remote.traffic
         own = own_nodes.settle(remote, observer, options.node_selector)
-        access.has_own, options = bool(own), _with_nodes_for(read, options, has_own=bool(own))
+        access.has_own = bool(own)
+        if read:
+            variables.explain("the command", read, own_nodes.selected(remote, options.node_selector), observer.note)
+            options = dataclasses.replace(options, node_selector={**options.node_selector, **OWN_SELECTOR})
         supply.answers = Answers(project, access, supply.add, world.withheld_names(options))
         submitter = submission.Submitter(
             remote,
@@ -236,13 +239,6 @@ def _within_view(item: Input, project: Project, options: MapOptions) -> Input:
         raise InvalidArgument(what, reason="BadInput", remedy="work on a copy")
     project.add(paths.in_view(text := relative_path(item.path)), str(item.path))
     return item._replace(text=text)
-
-
-def _with_nodes_for(read: Sequence[str], options: MapOptions, *, has_own: bool) -> MapOptions:
-    """Keeps a command that reads the user's variables to the machines that get them. Raises FailedPrecondition."""
-    if read and not has_own:
-        raise variables.refusal("the command", read)
-    return dataclasses.replace(options, node_selector={**options.node_selector, **OWN_SELECTOR}) if read else options
 
 
 def _note_other_batch(send: Callable[[Call], object], namespace: str, name: str, observer: Observer) -> None:

@@ -27,7 +27,6 @@ from cloudless.core.replacing import replace
 from cloudless.core.secret import OPAQUE
 from cloudless.core.spec import BatchCommand
 from cloudless.errors import FailedPrecondition, InvalidArgument, PermissionDenied
-from cloudless.wording import listed
 
 if TYPE_CHECKING:
     from cloudless.batch.software.environments import Environments
@@ -170,10 +169,7 @@ class Submitter:
         if all(map(is_own, nodes)):
             return True
         if read := variables.in_archives(built.archives, withheld):
-            refusal = variables.refusal("a package or a program of the command", read)
-            if not any(map(is_own, nodes)):
-                raise refusal
-            self._note(f"note: only your own machines get items, because of {listed(read)}; {refusal.remedy}")
+            variables.explain("a package or a program of the command", read, nodes, self._note)
         return bool(read)
 
     def _put_variables(self) -> None:

@@ -27,6 +27,8 @@ class Finder:
     def find_spec(name, path=None, target=None):
         if path is None:
             ask({facts.MODULES!r}, name)
+            if type(os.environ) is Environ:
+                ask({facts.VARIABLES!r}, {facts.ON_PYTHONPATH!r} + name)
 
     def find_distributions(context=None):
         if getattr(context, "name", None):

@@ -25,6 +25,7 @@ PROGRAMS: Final = f"{ADDED}/programs"  # last on an item's PATH, with a name for
 # These have the `hidden` name of each module and each variable that the user has, and that an item may lack.
 MODULES, VARIABLES = f"{ADDED}/modules", f"{ADDED}/variables"
 EVERY_NAME: Final = "*"  # among the variables, for a program that goes through all
+ON_PYTHONPATH: Final = "PYTHONPATH:"  # likewise, before each module that this variable leads to
 IMPORTING: Final = (
     ".cloudless-import-"  # begins a name that Python looks up before it lists a directory for its modules
 )

@@ -39,7 +39,7 @@ class Answers:
         self, project: Project, access: Access, supply: Callable[[str, Content], Span], withheld: Collection[str] = ()
     ) -> None:
         self.project, self.access, self._supply, self._withheld = project, access, supply, withheld
-        project.lacking[facts.VARIABLES] = lambda: (*withheld, facts.EVERY_NAME) if withheld else ()
+        project.lacking[facts.VARIABLES] = lambda: reads.for_python(withheld)
         self._asked: dict[Question, None] = {}
         self._told: set[str] = set()  # the paths whose entries all nodes get unasked
         self._asked_in = Counter[str]()
@@ -154,7 +154,7 @@ class Answers:
         name = next((name for name in self.project.lacking[directory]() if facts.hidden(name) == hidden), hidden)
         if directory == facts.MODULES:
             return Facts(refusal=Refusal(batches.MODULE_MISSING, f"it looks for the module {name}"))
-        return _without_variable("it", name)
+        return _without_variable("it", name.partition(":")[0])
 
     def _tree(self, *, is_own: bool, entries_max: int) -> Facts:
         """Returns all listings of the project, of the named directories, and of those to which their links lead."""

@@ -6,10 +6,13 @@ counts, and so does every name if the code looks at the whole environment or com
 
 from __future__ import annotations
 
+import glob
+import os
 import re
 from collections.abc import Collection, Iterable
 from typing import Final
 
+from cloudless.batch.core import facts
 from cloudless.batch.files.contents import Content
 
 _SCRIPT_BYTES_MAX: Final = 2**20
@@ -22,6 +25,14 @@ _READS_ANY: Final = re.compile(
     |%ENV\b|\$ENV\{\$|\bENV(?:IRON)?\[(?!["'])|\bin[ ]ENVIRON\b  # Perl, Ruby and awk""",
     re.VERBOSE | re.MULTILINE,
 )
+
+
+def for_python(names: Collection[str]) -> list[str]:
+    """Returns what a Python that lacks these variables must not miss."""
+    directories = os.environ["PYTHONPATH"].split(os.pathsep) if "PYTHONPATH" in names else []
+    entries = (entry for directory in directories for entry in glob.glob("*", root_dir=directory or "."))
+    modules = (facts.ON_PYTHONPATH + entry.partition(".")[0] for entry in entries)
+    return [*names, facts.EVERY_NAME, *modules] if names else []
 
 
 def in_file(file: Content, names: Collection[str]) -> list[str]:

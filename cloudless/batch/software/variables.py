@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import zlib
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Final
 
+from cloudless.api.v1 import types_pb2
 from cloudless.batch.files import reads
 from cloudless.batch.files.contents import Content, Extent
 from cloudless.batch.software import calls
+from cloudless.core.nodes.own_machines import is_own
 from cloudless.errors import FailedPrecondition
 from cloudless.wording import listed
 
@@ -24,13 +26,18 @@ def in_command(words: Sequence[str], files: Iterable[Content], names: Collection
     prefixes = tuple("PYTHON" if call.is_python else f"{call.name.upper()}_" for call in made)
     found = {name for file in files for name in reads.in_file(file, names)}
     found.update(reads.in_text(" ".join(words) + "\n" + "\n".join(words), names))
-    return sorted(found.union(name for name in names if name.startswith(prefixes)))
+    # Python tells when it misses a module of PYTHONPATH.
+    return sorted(found.union(name for name in names if name.startswith(prefixes) and name != "PYTHONPATH"))
 
 
-def refusal(reader: str, names: Sequence[str]) -> FailedPrecondition:
-    what = f"{reader} reads {listed(names)}, which only your own machines get, and none can run it"
+def explain(reader: str, names: Sequence[str], nodes: Sequence[types_pb2.Node], note: Callable[[str], None]) -> None:
+    """Tells why nodes that are not the user's own get no items. Raises FailedPrecondition if there are only those."""
+    what = f"{reader} reads {listed(names)}, which only your own machines get"
     remedy = f'-e {names[0]}="${names[0]}" sends it to all nodes, and `env -u {names[0]}` runs map without it'
-    return FailedPrecondition(what, reason="NoOwnNodes", remedy=remedy)
+    if not any(map(is_own, nodes)):
+        raise FailedPrecondition(f"{what}, and none can run it", reason="NoOwnNodes", remedy=remedy)
+    if not all(map(is_own, nodes)):
+        note(f"note: {what}, so other nodes get no items; {remedy}")
 
 
 def in_archives(archives: Iterable[Content], names: Collection[str]) -> list[str]:

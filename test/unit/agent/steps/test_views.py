@@ -339,3 +339,16 @@ async def test_a_listing_of_a_scripts_directory_is_noted_unless_it_is_the_import
         node.offer_file("input")
         result, found = await node.result()
     assert (result.code, os.getcwd() in json.loads(found["notes"]).get("listed", ())) == ("", is_listed)
+
+
+@pytest.mark.parametrize(("module", "code"), [("absent", ""), ("mine", "NoTrueView")])
+async def test_pythonpath_keeps_an_item_from_a_lent_node_only_if_it_has_a_missed_module(
+    node, monkeypatch, module, code
+):
+    Path("out/mine.py").touch()
+    monkeypatch.setenv("PYTHONPATH", os.path.abspath("out"))
+    node.is_own, _ = False, node.start_client(withheld=["PYTHONPATH"])
+    node.answers.project.layout.runs_python = True
+    files = node.store([node.answers.for_all(named.Named()).encode()], FOR_ALL)
+    result, _ = await run(node, f"python -c 'import {module}' || true", files=files)
+    assert (result.code, "your variable PYTHONPATH;" in result.message) == (code, bool(code))

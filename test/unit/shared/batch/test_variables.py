@@ -40,7 +40,7 @@ def test_a_name_is_found_across_two_parts_of_a_program():
 
 
 def test_a_command_reads_what_its_programs_do():
-    assert variables.in_command(["python3", "-V"], [], ["PYTHONWARNINGS", *NAMES]) == ["PYTHONWARNINGS"]
+    assert variables.in_command(["python3", "-V"], [], ["PYTHONWARNINGS", "PYTHONPATH", *NAMES]) == ["PYTHONWARNINGS"]
     assert variables.in_command(["env"], [], NAMES) == NAMES
     assert variables.in_command(["env", "A=1", "sort"], [], NAMES) == []
 
