@@ -28,7 +28,7 @@ _READING = (
     "if [ -x FILE ]; then echo runs; else echo plain; fi",
 )
 _LOOKING = (
-    "for f in .hidden settings.ini absent deep/er/f; do if [ -e $f ]; then echo has $f; fi; done",
+    "for e in .hidden settings.ini absent deep/er/f; do if [ -e $e ]; then echo has $e; fi; done",
     "ls -A deep deep/er; find deep -type f | wc -l",
     "cat .hid$(echo den) deep/*/f",
     "date -r deep/er/f '+%F %H:%M'; stat -c '%s %Y' .hidden",
