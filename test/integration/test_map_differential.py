@@ -55,10 +55,7 @@ def is_equal(pool, runtime, seed, root):
     assert not [name for name in names if found.get(name, ()) not in (before.get(name, ()), expected.get(name, ()))], (
         story
     )
-    causes = ["its node cannot", "could not see"]
-    if runtime in ("proot", "process"):  # there, to overwrite a file counts as reading it
-        causes.append("it uses out/common")
-    assert any(cause in process.stderr for cause in causes) or case.leaves_project, story
+    assert "its node cannot" in process.stderr or "could not see" in process.stderr or case.leaves_project, story
     return False
 
 
