@@ -67,7 +67,8 @@ class Environments:
             self._build_all(wanted, platforms, hosts)
         except FailedPrecondition as error:
             can_show_python = hosts.platforms and hosts.have_containers and wanted.users and not self.uses_system
-            if not can_show_python or error.reason not in ("BuildFailed", "ToolMissing"):
+            is_stated = wanted.programs or self._options.requirements  # the user's Python cannot stand in for those
+            if is_stated or not can_show_python or error.reason not in ("BuildFailed", "ToolMissing"):
                 raise
             self._note(f"note: items run with the Python of this computer: {error.message}")
             self.packages.clear()
@@ -95,16 +96,18 @@ class Environments:
         if not (python and has_list) or is_locked:
             self._build_with_fallbacks(wanted, platforms)
             return
+        constrained = wanted._replace(constraints=python.constraints())
         try:
-            self._build(wanted._replace(constraints=python.constraints()), platforms)
+            self._build(constrained, platforms)
         except FailedPrecondition as error:
-            if _NOT_TO_BE_HAD.search(error.message):  # the list allows the user's version
-                raise
-            self.has_users_packages = False
-            self._build_with_fallbacks(wanted, platforms)
-            self._note(f"note: {wanted.origin} rules out some of your installed versions, so items get others")
+            allows_users_versions = _NOT_TO_BE_HAD.search(error.message)
+            if self._build_with_fallbacks(constrained if allows_users_versions else wanted, platforms):
+                self.has_users_packages = False
+                self._note(f"note: {wanted.origin} rules out some of your installed versions, so items get others")
 
-    def _build_with_fallbacks(self, wanted: Requirements, platforms: Sequence[targets.Target]) -> None:
+    def _build_with_fallbacks(self, wanted: Requirements, platforms: Sequence[targets.Target]) -> bool:
+        """Returns True if it has built what is wanted, and False if it has built a fallback."""
+        first = wanted
         for fallback in wanted.fallbacks:
             try:
                 self._build(wanted, platforms)
@@ -120,6 +123,7 @@ class Environments:
             wanted = wanted._replace(listed=fallback)
         else:
             self._build(wanted, platforms)
+        return wanted is first
 
     def _with_users_versions(
         self, wanted: Requirements, platforms: Sequence[targets.Target], hosts: Hosts

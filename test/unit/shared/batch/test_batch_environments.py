@@ -320,6 +320,16 @@ def test_a_list_gives_no_other_version_only_because_the_users_has_no_wheel(monke
     assert Batch(LIKE_USERS, command=["python", "work.py"], hosts=hosts).uses_system
 
 
+@pytest.mark.parametrize("dependency", ["absent", "compiled"])
+def test_a_project_that_gives_way_to_the_installed_versions_does_not_claim_others(dependency, monkeypatch):
+    user_has(monkeypatch, wheel(WHEELS, "tool"))
+    wheel(WHEELS, "compiled", tag="cp39-cp39-manylinux2014_x86_64")
+    Path("pyproject.toml").write_text(f"[project]\nname='p'\nversion='1'\ndependencies=['{dependency}']")
+    batch = Batch(LIKE_USERS, command=["python", "work.py"])
+    assert batch.modules(LIKE_USERS) == ["tool"]
+    assert "rules out" not in "\n".join(batch.notes)
+
+
 def test_items_get_the_series_of_the_users_python_or_none_runs(monkeypatch):
     monkeypatch.setenv("CONDA_CHANNEL_ALIAS", Path.cwd().as_uri())
     user_has(monkeypatch, wheel(WHEELS, "tool"))
