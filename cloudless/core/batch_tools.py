@@ -11,3 +11,6 @@ _NAMES: Final = """
     stat tac tail tar tee test timeout touch tr true truncate uname uniq wc which xargs xz yes zcat
 """
 TOOLS: Final = tuple(_NAMES.split())
+# These sort, match or format by the locale. The others need only its encoding.
+_OF_LOCALE: Final = "awk bash comm date df diff du expr grep join ls printf sed seq sort stat uniq"
+LOCALE_TOOLS: Final = tuple(_OF_LOCALE.split())

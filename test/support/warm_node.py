@@ -68,7 +68,7 @@ class Node:
         self.queue: list[pb.BatchItem] = []
         self.results: list[pb.ItemResult] = []
         self.questions: list[list[str]] = []
-        self.is_own, self.is_client_away = True, False
+        self.is_own, self.is_client_away, self.platform = True, False, ""
         self.confirm: Callable[[str], bool | None] = lambda _: None
         self._tokens, self._read = itertools.count(1), 0
         self._environment = {"PATH": "/usr/bin:/bin", batch_shell.DIRECTORY_VARIABLE: str(path)}
@@ -155,7 +155,7 @@ class Node:
             source_for(each, store, self.path.with_name("views") / "store"),
             store=store,
             checkpoints=store,
-            environment=Environment(each, platform="", own_python=True, seen_at=str(self.path)),
+            environment=Environment(each, platform=self.platform, own_python=True, seen_at=str(self.path)),
             read_object=AsyncMock(),
             container=self._reach(),
         )

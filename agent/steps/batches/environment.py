@@ -18,7 +18,7 @@ from cloudless.agent.steps.artifacts import Artifacts, blocking
 from cloudless.agent.steps.batches import venv
 from cloudless.agent.steps.shared_files import entered, filling, regular, remove
 from cloudless.archive import tarstream
-from cloudless.batch.core import relocation
+from cloudless.batch.core import facts, relocation
 from cloudless.batch.core.artifacts import Span
 from cloudless.core import batch_variables
 from cloudless.core.spec import BatchCommand
@@ -72,7 +72,7 @@ class Environment:
         kept: tuple[ContentCache, str] | None = None,
     ) -> None:
         self._each, self._platform, self._own_python, self.seen_at = each, platform, own_python, seen_at
-        self._kept = kept
+        self._kept, self._lacks_locale = kept, False
         self._sealed: dict[str, tuple[str, int]] = {}  # by directory: its key, and the time of its last change
 
     async def install(
@@ -83,12 +83,8 @@ class Environment:
         wanted = {
             name: spans for name, spans in ((PROGRAMS, self._each.programs), (PACKAGES, self._each.packages)) if spans
         }
-        if (
-            self._platform.endswith(_WITHOUT_LOCALES)
-            and self._each.home
-            and (needed := locales.needed_by(self._each.env))
-        ):
-            raise InvalidArgument(f"its C library lacks your locale {min(needed)}", remedy="pass --env LC_ALL=C.UTF-8")
+        if self._each.home and self._platform.endswith(_WITHOUT_LOCALES):
+            await self._do_without_locale(users_locale)
         for name, spans in wanted.items():
             if self._platform not in spans:
                 what = f"the batch has no {'Python packages' if name == PACKAGES else name} for {self._platform}"
@@ -112,12 +108,24 @@ class Environment:
             found = {name: await blocking(self._own_locale, name) for name in locales.named_in(self._each.env)}
             for name in [name for name, files in found.items() if not files]:
                 packed = await users_locale(name) if users_locale else b""
-                if not packed and name in locales.needed_by(self._each.env):
+                if not (packed or self._lacks_locale) and name in locales.needed_by(self._each.env):
                     remedy = "install the package locales there, or pass --env LC_ALL=C.UTF-8"
                     raise InvalidArgument(f"it lacks your locale {name}", remedy=remedy)
                 # Without any files, programs would treat text as ASCII.
                 found[name] = locales.unpacked(packed) or await blocking(locales.installed, "C.UTF-8")
             await blocking(self._write_world, root, found)
+
+    async def _do_without_locale(self, users_locale: Callable[[str], Awaitable[bytes]] | None) -> None:
+        """A process on Android finds its programs only through PATH, so the view can tell which items consult the
+        user's locale. Raises InvalidArgument on any other node, and for another encoding."""
+        is_phone = self._own_python and self._platform.endswith("-android")
+        for name in sorted(locales.needed_by(self._each.env)):
+            packed = await users_locale(name) if users_locale else b""
+            if packed and not locales.unpacked(packed):  # the user lacks it too
+                continue
+            if not (is_phone and name.lower().endswith((".utf-8", ".utf8"))):
+                raise InvalidArgument(f"its C library lacks your locale {name}", remedy="pass --env LC_ALL=C.UTF-8")
+            self._lacks_locale = True
 
     def _own_locale(self, name: str) -> dict[str, bytes]:
         """Returns the node's files of a locale, which are sure to fit its C library, or none."""
@@ -192,8 +200,10 @@ class Environment:
         if self._each.programs:
             lines += [f'export CONDA_PREFIX={root}/{PROGRAMS} PATH={root}/{PROGRAMS}/bin:"$PATH"', _LEAVE_IMAGE]
             lines.append(_activation(kept=self._each.env.keys() - {"PATH"}))
-        if self._each.packages or runs_python:
+        if self._each.packages or runs_python or self._lacks_locale:
             lines.append(venv.entering(root, f"{root}/{_WORLD}/venv"))
+        if self._lacks_locale:
+            lines.append(f'export PATH="$CLOUDLESS_ROOT"{facts.OF_LOCALE}:"$PATH"')
         return lines
 
 

@@ -16,12 +16,14 @@ import os, sys
 from _frozen_importlib_external import FileFinder
 from zlib import crc32
 
-def ask(directory, name):
-    path = "%s%s/%08x" % (os.environ.get("CLOUDLESS_ROOT", ""), directory, crc32(os.fsencode(name)))
+def touch(path):
     try:
-        os.close(os.open(path, os.O_RDONLY))
+        os.close(os.open(os.environ.get("CLOUDLESS_ROOT", "") + path, os.O_RDONLY))
     except OSError:
         pass
+
+def ask(directory, name):
+    touch("%s/%08x" % (directory, crc32(os.fsencode(name))))
 
 class Finder:
     def find_spec(name, path=None, target=None):
@@ -58,6 +60,15 @@ def fill_cache(finder, original=FileFinder._fill_cache):
     original(finder)
 
 sys.meta_path.append(Finder)
+if {facts.OF_LOCALE!r} in os.environ.get("PATH", ""):
+    import _locale
+
+    def setlocale(category, locale=None, original=_locale.setlocale):
+        if category != _locale.LC_CTYPE and locale not in (None, "C"):
+            touch("{facts.OF_LOCALE}/{facts.SETLOCALE}")
+        return original(category, locale)
+
+    _locale.setlocale = setlocale
 if "CLOUDLESS_ROOT" not in os.environ:
     FileFinder._fill_cache = fill_cache
 if {facts.HAS_VARIABLES!r} not in os.environ:

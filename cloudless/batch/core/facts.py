@@ -30,6 +30,8 @@ IMPORTING: Final = (
     ".cloudless-import-"  # begins a name that Python looks up before it lists a directory for its modules
 )
 HAS_VARIABLES: Final = "CLOUDLESS_OWN"  # comes with the user's variables
+OF_LOCALE: Final = f"{ADDED}/of-locale"  # first on the PATH of a phone, with what consults the locale that it lacks
+SETLOCALE: Final = "setlocale"  # in there, for Python
 LOCALES: Final = f"{ADDED}/locales"  # packed, for a node that lacks them
 OF_NODE: Final = "/.node-"  # with `etc`, `usr`, `passwd` or `group`: the node's own, where a view has the user's
 # The state of a path is one of these, the digest of a file that was read, or the stamp of an entry that was not.

@@ -140,6 +140,9 @@ class Answers:
         directory, name = posixpath.split(path)
         if directory == facts.PROGRAMS:
             return Facts(refusal=Refusal(batches.PROGRAM_MISSING, f"it needs the program {name}"))
+        if directory == facts.OF_LOCALE:
+            what = f"it calls {name}, and lacks your locale; -e LC_ALL=C.UTF-8 runs items without that"
+            return Facts(refusal=Refusal(batch_files.NO_TRUE_VIEW, what))
         if directory in self.project.lacking:
             return self._lacked(directory, name)
         entry, content = self.project.content(path)

@@ -22,6 +22,7 @@ from cloudless.batch.core.facts import Entry, Layout, System, Way, is_below
 from cloudless.batch.files import paths
 from cloudless.batch.files.contents import Catalogue, Content, Extent
 from cloudless.batch.files.layout import DESCRIBING
+from cloudless.core.batch_tools import LOCALE_TOOLS
 from cloudless.host import portable
 
 _LINKS_MAX: Final = 40
@@ -46,8 +47,9 @@ class Project:
         self.layout, self._catalogue, self.is_visible, self._digest_of = layout, catalogue, is_visible, digest_of
         self.added: dict[str, str] = {}
         self.lacking: dict[str, Callable[[], Collection[str]]] = {facts.MODULES: tuple, facts.VARIABLES: tuple}
-        names = map(posixpath.basename, (facts.PROGRAMS, *self.lacking))
+        names = map(posixpath.basename, (facts.PROGRAMS, facts.OF_LOCALE, *self.lacking))
         self._made_up = {facts.ADDED: dict.fromkeys(names, _DIRECTORY)}  # directories' entries
+        self._made_up[facts.OF_LOCALE] = dict.fromkeys((*LOCALE_TOOLS, facts.SETLOCALE), _PROGRAM)
         self._preserved: dict[str, dict[str, _Preserved]] = defaultdict(dict)  # by directory and name
         self._contents: dict[str, tuple[Entry, Content]] = {}
         self._hashing: dict[str, threading.Lock] = {}

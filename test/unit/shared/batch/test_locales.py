@@ -2,7 +2,7 @@
 
 import os
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -46,9 +46,18 @@ async def test_a_node_takes_no_items_in_a_locale_that_only_a_mac_has(tmp_path, m
             await environment.install(root, Mock(), users_locale)
 
 
-@pytest.mark.parametrize("library", ["android", "musl"])
-async def test_a_node_whose_library_ignores_locales_takes_no_items_that_need_one(library):
-    each = BatchCommand(env={"LANG": "en_US.UTF-8"}, home="/home/user")
+@pytest.mark.parametrize(("library", "name"), [("android", "en_US.ISO-8859-1"), ("musl", "en_US.UTF-8")])
+async def test_a_node_whose_library_ignores_locales_takes_no_items_if_it_cannot_tell_who_needs_one(library, name):
+    each = BatchCommand(env={"LANG": name}, home="/home/user")
     environment = Environment(each, platform=f"3.14-aarch64-{library}", own_python=True, seen_at="")
     with pytest.raises(InvalidArgument, match="lacks your locale en_US"):
         await environment.install(-1, Mock())
+
+
+async def test_a_node_whose_library_ignores_locales_serves_a_user_who_lacks_theirs_too(tmp_path, monkeypatch):
+    monkeypatch.setattr(locales, "compiled", lambda _: {})
+    each = BatchCommand(env={"LANG": "en_US.UTF-8"}, home="/home/user")
+    environment = Environment(each, platform="3.14-aarch64-musl", own_python=True, seen_at=str(tmp_path))
+    with opened(tmp_path, os.O_RDONLY) as root:
+        await environment.install(root, Mock(), AsyncMock(return_value=locales.packed({})))
+    assert (tmp_path / "world").is_dir()
