@@ -67,7 +67,13 @@ def gist_of(received: Received, *, without: re.Pattern[bytes] | None = None) -> 
         if file.entry.kind is not tarstream.Kind.DIRECTORY
         and (file.entry.size or not os.path.lexists(os.path.join(*file.parts)))  # a second run may leave that alone
     }
-    names = (*sorted(files), "", *sorted(set(map(encoded, received.notes.deleted))))
+    # A second run may write the same content again, which gives only a new date, and find nothing left to delete.
+    rewritten = {name: Path(*parts_of(name)) for name in received.notes.dated}
+    files |= {
+        encoded(name): content(path) for name, path in rewritten.items() if path.is_file() and path.stat().st_size
+    }
+    deleted = {encoded(name) for name in received.notes.deleted if os.path.lexists(Path(*parts_of(name)))}
+    names = (*sorted(files), "", *sorted(deleted))
     changed = digest(f"{name}\n".encode() for name in names)
     return files | {"names": changed, batches.STDOUT: content(received.streams.get(batches.STDOUT))}
 

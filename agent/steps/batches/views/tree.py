@@ -35,7 +35,8 @@ class Tree:
         self._parent, self._name, self._owner = parent, name, owner
         self.entries: dict[str, Entry] = {}
         self.filled: dict[str, str] = {}  # the digests of the files that have their content
-        self._inodes: dict[int, str] = {}
+        self._inodes: dict[str, int] = {}
+        self._paths: dict[int, str] = {}  # by inode
         self.watch = Watch()
 
     @contextlib.contextmanager
@@ -84,7 +85,13 @@ class Tree:
                 self.filled[path] = content.name
                 file.flush()
             self._give(file.fileno(), entry)
-            self._inodes[os.fstat(file.fileno()).st_ino] = path
+            self._note_inode(path, os.fstat(file.fileno()).st_ino)
+
+    def _note_inode(self, path: str, inode: int) -> None:
+        """Forgets the path's earlier inode, which the file system may give to a file of the next item."""
+        if (earlier := self._inodes.get(path)) is not None and self._paths.get(earlier) == path:
+            del self._paths[earlier]
+        self._inodes[path], self._paths[inode] = inode, path
 
     def _target(self, entry: Entry) -> str:
         """Returns a link's target, which for an absolute one leads to the user's file and not the node's."""
@@ -142,7 +149,8 @@ class Tree:
         # An edit can keep the size and the date.
         edited = {path for path in watch.changed & found.keys() if stat.S_ISREG(found[path].st_mode)}
         written = sorted(path for path in found if path in edited or not self._is_as_placed(path, found[path]))
-        opened |= {self._inodes.get(found[path].st_ino, "") for path in written}  # renamed, linked or changed in place
+        # A stand-in that was renamed, linked or changed in place has kept its inode.
+        opened |= {self._paths.get(found[path].st_ino, "") for path in written}
         kinds = {path: stat.S_IFMT(status.st_mode) for path, status in found.items()}
         deleted = [
             path for path in changed & self.entries.keys() if kinds.get(path) != stat.S_IFMT(self.entries[path].mode)

@@ -11,8 +11,10 @@ from cloudless.agent.runtime import batch_shell
 from cloudless.agent.steps.batches.views import network, tree, watch
 from cloudless.api.v1 import batch_pb2 as pb
 from cloudless.archive.tarstream import END, Entry, Kind, header, padding
+from cloudless.batch.core import facts
 from cloudless.batch.core.facts import FOR_ALL
 from cloudless.batch.files import access, named
+from cloudless.host.files import opened
 from cloudless.testing.missing import missing
 from cloudless.testing.waiting import eventually
 from cloudless.testing.warm_node import Node
@@ -352,3 +354,32 @@ async def test_pythonpath_keeps_an_item_from_a_lent_node_only_if_it_has_a_missed
     files = node.store([node.answers.for_all(named.Named()).encode()], FOR_ALL)
     result, _ = await run(node, f"python -c 'import {module}' || true", files=files)
     assert (result.code, "your variable PYTHONPATH;" in result.message) == (code, bool(code))
+
+
+@only_stand_ins
+@pytest.mark.parametrize(
+    ("script", "code"),
+    [
+        ("sha256sum input; python -c 'import locale; locale.getpreferredencoding()'", ""),
+        ("sort input; true", "NoTrueView"),
+        ("python -c 'import locale; locale.setlocale(locale.LC_COLLATE, \"\")'; true", "NoTrueView"),
+    ],
+)
+async def test_a_phone_declines_only_the_items_that_consult_the_users_locale(node, script, code):
+    node.platform = "3.14-aarch64-android"
+    result, _ = await run(node, script, env={"LANG": "en_US.UTF-8"})
+    assert (result.code, "lacks your locale" in result.message) == (code, bool(code))
+
+
+def test_a_new_file_with_the_inode_of_a_replaced_stand_in_is_no_use_of_that(tmp_path):
+    with opened(tmp_path, os.O_RDONLY) as parent:
+        copy = tree.Tree(parent, "view", None, seen_at="")
+        entries = {"/other": facts.Entry(0o100644, 1)}
+        copy.place(entries, {})
+        os.link(tmp_path / "view/other", tmp_path / "freed")  # as a file system hands an inode out again
+        copy.place(entries, {})
+        copy.watch.reset()
+        os.rename(tmp_path / "freed", tmp_path / "view/new")
+        use = copy.use()
+        copy.watch.close()
+    assert (use.written, use.opened) == (["/new"], set())
