@@ -56,6 +56,7 @@ def is_equal(pool, runtime, seed, root):
         story
     )
     assert "its node cannot" in process.stderr or "could not see" in process.stderr or case.leaves_project, story
+    print(story)  # for a runtime that has to pass every case
     return False
 
 
