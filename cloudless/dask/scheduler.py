@@ -115,6 +115,8 @@ class Scheduler(distributed.Scheduler):
         for key in keys:
             if (task := self.tasks.get(key)) is not None and task.run_spec is None:
                 task.run_spec, task.priority = _returning(key, data[key]), (0, 0, 0)
+                # Dask ends a worker that reports the time of a task without a span.
+                self.extensions["spans"].observe_tasks([task], code=(), span_metadata={})
         return keys
 
     async def retire_down_to(self, count: int) -> None:

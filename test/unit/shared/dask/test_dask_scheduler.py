@@ -50,3 +50,18 @@ async def test_the_last_worker_stays_without_an_attempt_to_end_it_while_it_has_r
         await eventually(lambda: not scheduler.tasks)
         await scheduler.retire_down_to(0)
         assert not scheduler.workers
+
+
+async def test_a_worker_that_restores_scattered_data_survives_its_next_heartbeat():
+    async with (
+        Scheduler(host="127.0.0.1", port=0, dashboard=False, files=FILES, dashboard_address="127.0.0.1:0") as scheduler,
+        distributed.Client(scheduler.address, asynchronous=True) as client,
+    ):
+        async with distributed.Worker(scheduler.address, nthreads=1, dashboard_address="127.0.0.1:0"):
+            future = await client.scatter(7)
+        async with distributed.Worker(
+            scheduler.address, nthreads=1, dashboard_address="127.0.0.1:0", heartbeat_interval="1h"
+        ) as second:
+            await eventually(lambda: future.key in second.data)
+            await second.heartbeat()
+            assert (list(scheduler.workers), await future) == ([second.address], 7)
