@@ -1,6 +1,7 @@
 """Generated commands give the same output and files under GNU parallel and `map --merge`, or `map` fails and has
 changed nothing wrongly."""
 
+import os
 import shlex
 import signal
 import sys
@@ -153,3 +154,13 @@ def test_items_may_make_the_same_directory_and_record_their_time_and_place(pool,
     script = "mkdir -p out; date; hostname >out/{}.host; echo $$ >out/{}.pid; od -N8 /dev/urandom >out/{}"
     pool.map("--merge", *RUNTIMES["containerd"], "--", script, ":::", *"abc", cwd=project)
     assert len(list(project.glob("out/*"))) == 9
+
+
+@pytest.mark.parametrize("runtime", ["containerd", "process"])
+def test_a_file_that_an_item_writes_as_it_was_is_among_its_results(pool, tmp_path, runtime):
+    (project := tmp_path / "project").mkdir()
+    (project / "small").write_text("same\n")
+    os.utime(project / "small", (1000, 1000))
+    script = "cat small >/dev/null; echo same >small # {}"
+    pool.map("--results", "out", *RUNTIMES[runtime], "--", script, stdin="a\n", cwd=project)
+    assert [path.read_text() for path in project.glob("out/*/small")] == ["same\n"]

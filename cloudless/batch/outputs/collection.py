@@ -25,7 +25,7 @@ from cloudless.batch.model import MapResult, MapSummary, Observer
 from cloudless.batch.outputs import merge, trial
 from cloudless.batch.outputs.merge import Merger
 from cloudless.batch.outputs.printing import Printer
-from cloudless.batch.outputs.received import Received, Written, gist_of, parts_of, receive, unwatched_by
+from cloudless.batch.outputs.received import Received, Written, gist_of, parts_of, receive, rewritten_by, unwatched_by
 from cloudless.batch.outputs.results import Results, Staged, lay_out
 from cloudless.batch.pages import Planned
 from cloudless.batch.remote import Remote
@@ -169,6 +169,8 @@ class Collector:
             raise FailedPrecondition("it waits for the other items", reason=LAST)
         try:
             self._check_seen(planned, received)
+            if self._merger is None and self._results is not None:
+                received.written += rewritten_by(received, self._project)
             self._check_notes(planned, received)
             if self._merger is not None:
                 differs = planned.key in self._first_gists and self._first_gists[planned.key] != gist_of(received)

@@ -7,7 +7,7 @@ import hashlib
 import os
 import posixpath
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
@@ -15,6 +15,7 @@ from typing import BinaryIO, Final, NamedTuple
 from cloudless.archive import tarstream
 from cloudless.batch.core import artifacts, batch_files, batches
 from cloudless.batch.files import paths
+from cloudless.batch.files.project import Project
 from cloudless.batch.outputs.path_states import encoded
 from cloudless.host import portable
 from cloudless.host.file_errors import writing
@@ -87,6 +88,24 @@ def listed_by(received: Received) -> set[str]:
 def unwatched_by(received: Received) -> list[str]:
     """Returns the directories that an item may have looked into unnoticed, if it is known to have used no network."""
     return [paths.local(path[:-2]) for path in received.notes.listed if path[-2:] == "/."]
+
+
+def rewritten_by(received: Received, project: Project) -> Iterator[Written]:
+    """Yields copies of the user's files that an item has written with the same content, of which its node sends only
+    the date. The digest that it has seen proves that it had the file."""
+    for number, (name, mtime_ns) in enumerate(received.notes.dated.items()):
+        path = paths.in_view(Path(*(parts := parts_of(name))))
+        try:
+            entry, content = project.content(path)
+        except FileNotFoundError:
+            raise tarstream.BadArchive(f"{name[:200]!r} is gone") from None
+        if received.notes.seen.get(path) != content.digest:
+            raise tarstream.BadArchive(f"it has not read {name[:200]!r}")
+        received.directory.mkdir(exist_ok=True)
+        with open(copy := received.directory / f"same-{number}", "xb", opener=_opener(entry.mode & 0o777)) as file:
+            file.writelines(content.parts())
+        header = tarstream.Entry(name, tarstream.Kind.FILE, size=entry.size, mtime_ns=mtime_ns)
+        yield Written(parts, header, copy, artifacts.Digest())
 
 
 def parts_of(name: str) -> tuple[str, ...]:
