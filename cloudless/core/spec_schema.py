@@ -14,7 +14,7 @@ from cloudless.core.rules.security import granted_sysctls
 from cloudless.core.rules.volume import mount_path_problem, root_mount, volume_mount_problem
 from cloudless.core.since import schema_used
 
-SPEC_SCHEMA: Final = 19  # the newest schema that this software understands
+SPEC_SCHEMA: Final = 20  # the newest schema that this software understands
 ROOT_VOLUME_SCHEMA: Final = 19
 
 

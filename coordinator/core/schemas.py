@@ -9,7 +9,7 @@ from typing import Final
 
 from cloudless.coordinator.core.commands import AnnounceCoordinator, CreateToken, EnrollCoordinator, RemoveCoordinator
 
-SCHEMA: Final = 19  # the newest schema that this software understands
+SCHEMA: Final = 20  # the newest schema that this software understands
 
 # From these schemas on, apply behaves differently. Entries carry no flag for that, so members go by the schemas that
 # all coordinators have announced in the log (`versions.level`), also when they replay a stored log.
