@@ -27,9 +27,13 @@ async def run_worker(
     progress: Progress,
     *,
     about: str = "",
+    source: tuple[S3Location, bytes] | None = None,
 ) -> None:
-    """Runs the task in a worker process until it ends, and updates `progress` from its reports."""
+    """Runs the task in a worker process until it ends, and updates `progress` from its reports. `source`: the location
+    and key of the repository that an upload reads."""
     job = {"task": dataclasses.asdict(task), "location": location and dataclasses.asdict(location), "key": key.hex()}
+    if source is not None:
+        job["source"] = {"location": dataclasses.asdict(source[0]), "key": source[1].hex()}
     await run_process("cloudless.agent.snapshots.worker", job | {"about": about}, mount, progress)
 
 

@@ -34,7 +34,8 @@ log = structlog.get_logger(__name__)
 
 
 WORKERS_MAX: Final = 3  # excludes tasks that a replica waits for
-SENDERS_MAX: Final = 6  # likewise; a drain takes up to four of them
+UPLOADERS_MAX: Final = 2  # and prunes; apart from the others, so that an unreachable bucket delays no snapshot
+SENDERS_MAX: Final = 6  # of rounds; a drain takes up to four of them
 REPORT_INTERVAL_S: Final = 2.0
 _RETRY_S: Final = 0.5
 _SCRUB_REST: Final = 4  # times as long as its last slice
@@ -75,6 +76,7 @@ class VolumeTasks:
     def __post_init__(self) -> None:
         self._workers = asyncio.Semaphore(WORKERS_MAX)
         self._senders = asyncio.Semaphore(SENDERS_MAX)
+        self._uploaders = asyncio.Semaphore(UPLOADERS_MAX)
         self._scrubbing = asyncio.Lock()
         self._busy: dict[str, asyncio.Event] = {}  # by volume uid: set when its task has ended
 
@@ -156,13 +158,15 @@ class VolumeTasks:
         self._busy[owner] = asyncio.Event()
         try:
             slots = self._senders if task.send is not None else self._workers
+            if task.upload is not None or task.prune is not None:
+                slots = self._uploaders
             async with contextlib.nullcontext() if task.fills or task.ends_move or task.scrub else slots:
                 yield
         finally:
             self._busy.pop(owner).set()
 
     async def _work(self, task: VolumeTask, progress: Progress) -> None:
-        """Runs one task by its kind: a sync round, a prune, a restore, a check, a scrub or a capture."""
+        """Runs one task by its kind: a sync round, a prune, an upload, a restore, a check, a scrub or a capture."""
         if task.send is not None or task.receive is not None:
             await self._run_round(task, progress)
             return
@@ -172,6 +176,9 @@ class VolumeTasks:
         uid, store = task.volume_uid, self.store
         if task.prune is not None:
             await launcher.run_worker(self.volumes.tasks.get(task.id, task), location, key, None, progress)
+        elif task.upload is not None:
+            source = (await self._open(task, progress, source=True))[:2]
+            await launcher.run_worker(task, location, key, None, progress, about=about, source=source)
         elif store.external.has(uid):
             await self._capture_directory(task, location, key, about, progress)
         elif task.restore is not None:
@@ -251,13 +258,16 @@ class VolumeTasks:
             await self.volumes.changed()
         progress.begin("starting")
 
-    async def _open(self, task: VolumeTask, progress: Progress) -> tuple[S3Location, bytes, str]:
+    async def _open(
+        self, task: VolumeTask, progress: Progress, *, source: bool = False
+    ) -> tuple[S3Location, bytes, str]:
         """Asks a coordinator for the task's repository, with retries. Returns its location and key, and the snapshot's
-        description."""
+        description. `source`: the repository that an upload reads."""
+        request = pb.OpenVolumeTaskRequest(task_id=task.id, source=source)
         while True:
             try:
                 await parts.OWN.ensure(AWS, tell=lambda _, message: setattr(progress, "message", message))
-                response = await self.call("OpenVolumeTask", pb.OpenVolumeTaskRequest(task_id=task.id))
+                response = await self.call("OpenVolumeTask", request)
                 break
             except CloudlessError as error:
                 if not error.retryable and error.reason != "TaskNotAssigned":

@@ -20,10 +20,11 @@ from cloudless.agent.snapshots.restore import restore
 from cloudless.agent.snapshots.sync import state
 from cloudless.agent.snapshots.tree import Tree
 from cloudless.backups.repository.about import About
+from cloudless.backups.repository.copying import copy_snapshot
 from cloudless.backups.repository.progress import Progress
 from cloudless.backups.repository.prune import prune
-from cloudless.backups.repository.repository import Reference, Repository
-from cloudless.backups.repository.retries import RetryingObjects
+from cloudless.backups.repository.repository import ROOTS, Reference, Repository
+from cloudless.backups.repository.retries import PATIENCE_S, RetryingObjects
 from cloudless.core.storage.volume_damage import ScrubAction
 from cloudless.core.storage.volume_tasks import CheckScope
 from cloudless.s3 import probe
@@ -31,17 +32,25 @@ from cloudless.s3.endpoint import S3Location
 from cloudless.s3.versions import open_directory
 
 SLICE_S: Final = 10.0  # of a scrub, for which a standby takes no round
+_FALLBACK_S: Final = 15.0  # for which a capture retries a request if another repository can take the snapshot
+_PROBE_S: Final = 3.0  # for which an upload retries its first request, so that an outage is reported early
 
 
 def run(job: dict[str, Any], progress: Progress) -> None:
-    """Runs the job's capture, restore, check, prune or scrub. Raises CloudlessError, OSError."""
+    """Runs the job's capture, upload, restore, check, prune or scrub. Raises CloudlessError, OSError."""
     if not job["location"]:
         _scrub(job, None, progress)
         return
     reading = bool(job["task"]["restore"] or job["task"]["check"] or job["task"]["scrub"])
     directory = open_directory(S3Location(**job["location"]))
-    objects = RetryingObjects(directory, progress, reading=reading)
-    repository, task = Repository(objects, bytes.fromhex(job["key"])), job["task"]
+    task, about = job["task"], msgspec.json.decode(job["about"], type=About) if job["about"] else None
+    patience_s = _FALLBACK_S if task["capture"] and task["capture"]["has_fallback"] else PATIENCE_S
+    objects = RetryingObjects(directory, progress, reading=reading, patience_s=patience_s)
+    repository = Repository(objects, bytes.fromhex(job["key"]))
+    if task["upload"] is not None:
+        RetryingObjects(directory, progress, patience_s=_PROBE_S).sizes(ROOTS)
+        _upload(job["source"], repository, task["upload"], about, progress)
+        return
     if (pruning := task["prune"]) is not None:
         progress.begin("pruning")
         keep = [Reference(**snapshot) for snapshot in pruning["keep"]]
@@ -73,8 +82,24 @@ def run(job: dict[str, Any], progress: Progress) -> None:
         pause_ms_max=taking["max_pause_ms"] or PAUSE_MS_MAX,
         stopped=taking["stopped"],
         ahead=taking["ahead"],
-        about=msgspec.json.decode(job["about"], type=About) if job["about"] else None,
+        about=about,
         progress=progress,
+    ).root
+
+
+def _upload(
+    source: dict[str, Any], target: Repository, task: dict[str, Any], about: About | None, progress: Progress
+) -> None:
+    """Copies a snapshot from the fabric's object store to its destination."""
+    progress.begin("uploading")
+    objects = RetryingObjects(open_directory(S3Location(**source["location"])), Progress(), reading=True)
+    progress.root = copy_snapshot(
+        Repository(objects, bytes.fromhex(source["key"])),
+        target,
+        Reference(**task["snapshot"]),
+        parent=Reference(**task["parent"]) if task["parent"] else None,
+        source_parent=Reference(**task["source_parent"]) if task["source_parent"] else None,
+        about=about,
     ).root
 
 

@@ -99,9 +99,9 @@ def _overdue_ms(state: State, volume: PersistentVolume, now_ms: int) -> int | No
 
 
 def _has_failed(state: State, volume: PersistentVolume) -> bool:
-    """Returns whether the volume's last finished snapshot, other than one for a move, has failed."""
+    """Returns whether the volume's last finished snapshot, other than one for a move, or its upload has failed."""
     statuses = (snapshot.status for snapshot in reversed(own_snapshots(state, volume)))
     last = next(
         (status for status in statuses if status.finished_at_ms and status.trigger is not SnapshotTrigger.MOVE), None
     )
-    return last is not None and last.phase is SnapshotPhase.FAILED
+    return last is not None and (last.phase is SnapshotPhase.FAILED or bool(last.upload and last.upload.failure))

@@ -7,7 +7,7 @@ import pytest
 
 from cloudless.backups.repository import catalog
 from cloudless.backups.repository.repository import Reference
-from cloudless.coordinator.apps.restore_points import plan
+from cloudless.coordinator.apps.restore_points import lineage
 from cloudless.coordinator.core.commands import RemoveNode
 from cloudless.coordinator.volumes.core.protection import protection_of
 from cloudless.coordinator.volumes.core.table import DeleteVolume
@@ -91,7 +91,7 @@ def test_the_point_after_a_failover_to_the_standby_has_the_newest_snapshot(model
     fabric.set_state(model.volume.status.node_id, NodeState.LOST)
     fabric.ask(TransferKind.FAILOVER, NAME, now=True)
     assert fabric.transfer(NAME).direct
-    assert plan.snapshots_for(fabric.state, fabric.state.table(App)[NAMESPACE, model.app]) == {NAME: newest}
+    assert lineage.off_site_snapshots(fabric.state, fabric.state.table(App)[NAMESPACE, model.app]) == {NAME: newest}
 
 
 def test_a_restore_by_time_passes_over_a_point_that_has_lost_its_file_list(tmp_path):

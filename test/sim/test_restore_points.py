@@ -21,7 +21,7 @@ APP = """
 name: diary
 services:
   web:
-    image: 'registry.test/web:1'
+    image: 'registry.test/web:%s'
     restart: always
     environment: {ROLE: web, RELEASE: '%s'}
     volumes: ['rows:/rows', 'files:/files']
@@ -40,8 +40,8 @@ class Diary:
         facts = Facts(app.update.updates[-1].phase_since_ms + 1000, apps=[to_proto(app, app_pb2.App)])
         return [each.reason for each in updates.problems(facts)]
 
-    def deploy(self, release, more="", *flags):
-        self._file.write_text(APP % (release, more))
+    def deploy(self, release, more="", *flags, image="1"):
+        self._file.write_text(APP % (image, release, more))
         assert (result := self.ctl("compose", "-f", str(self._file), "up", "-d", "--wait", *flags)).ok, result.said
 
     def write(self, text, *, snapshot=True):
@@ -96,13 +96,25 @@ def test_an_app_returns_to_the_revision_and_the_data_of_a_time_and_keeps_its_pre
     assert "Failed" not in diary.ctl("app", "history", "diary").said
     assert diary.problems() == []
     diary.stage.pause(5)
-    restored = [each for each in diary.points() if each["appRevision"]["cause"].startswith("rollback")]
-    assert {part["snapshot"] for each in restored for part in each["volumes"]} == {"files-good", "rows-good"}
+    *_, ruined, replaced = diary.points()
+    assert [each["appRevision"]["number"] for each in (good, ruined, replaced)] == ["1", *[str(REVISIONS_MAX + 2)] * 2]
+    assert f"using restore point {good['id']}" in diary.ctl("app", "restore", "diary", "--dry-run").said
 
-    back = next(line for line in done.said.splitlines() if "to return to it" in line and "diary-rows" in line)
-    assert diary.ctl(*back.partition("cloudlessctl ")[2].split()[:4], "--yes").ok
-    diary.stage.pause(20)
-    assert diary.seen() == ("first", "unsaved", "good")
+    undone = diary.ctl("app", "restore", "diary", replaced["id"], "--yes")
+    assert undone.ok, undone.said
+    assert diary.seen() == (f"later-{REVISIONS_MAX}", "unsaved", "unsaved")
+
+
+def test_the_snapshots_before_a_new_image_make_a_point_with_the_revision_that_wrote_them(diary):
+    diary.deploy("first")
+    diary.write("old", snapshot=False)
+    diary.stage.publish(WEB, "2", 2)
+    diary.deploy("second", image="2")
+    diary.write("migrated", snapshot=False)
+    point = diary.points()[-1]
+    assert (point["appRevision"]["number"], len(point["volumes"])) == ("1", 2)
+    assert diary.ctl("app", "restore", "diary", "--yes").ok
+    assert diary.seen() == ("first", "old", "old")
 
 
 def test_a_restore_opens_no_port_unasked_and_can_leave_the_revision(diary):

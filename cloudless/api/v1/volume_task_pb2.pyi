@@ -31,7 +31,7 @@ VOLUME_TASK_STATE_DONE: VolumeTaskState
 VOLUME_TASK_STATE_FAILED: VolumeTaskState
 
 class VolumeTask(_message.Message):
-    __slots__ = ("id", "repository", "volume_uid", "capture", "restore", "prune", "check", "send", "receive", "scrub", "scope")
+    __slots__ = ("id", "repository", "volume_uid", "capture", "restore", "prune", "check", "send", "receive", "scrub", "scope", "upload")
     ID_FIELD_NUMBER: _ClassVar[int]
     REPOSITORY_FIELD_NUMBER: _ClassVar[int]
     VOLUME_UID_FIELD_NUMBER: _ClassVar[int]
@@ -43,6 +43,7 @@ class VolumeTask(_message.Message):
     RECEIVE_FIELD_NUMBER: _ClassVar[int]
     SCRUB_FIELD_NUMBER: _ClassVar[int]
     SCOPE_FIELD_NUMBER: _ClassVar[int]
+    UPLOAD_FIELD_NUMBER: _ClassVar[int]
     id: str
     repository: str
     volume_uid: str
@@ -54,7 +55,8 @@ class VolumeTask(_message.Message):
     receive: ReceiveTask
     scrub: ScrubTask
     scope: CheckScope
-    def __init__(self, id: _Optional[str] = ..., repository: _Optional[str] = ..., volume_uid: _Optional[str] = ..., capture: _Optional[_Union[CaptureTask, _Mapping]] = ..., restore: _Optional[_Union[RestoreTask, _Mapping]] = ..., prune: _Optional[_Union[PruneTask, _Mapping]] = ..., check: _Optional[_Union[RestoreTask, _Mapping]] = ..., send: _Optional[_Union[SendTask, _Mapping]] = ..., receive: _Optional[_Union[ReceiveTask, _Mapping]] = ..., scrub: _Optional[_Union[ScrubTask, _Mapping]] = ..., scope: _Optional[_Union[CheckScope, _Mapping]] = ...) -> None: ...
+    upload: UploadTask
+    def __init__(self, id: _Optional[str] = ..., repository: _Optional[str] = ..., volume_uid: _Optional[str] = ..., capture: _Optional[_Union[CaptureTask, _Mapping]] = ..., restore: _Optional[_Union[RestoreTask, _Mapping]] = ..., prune: _Optional[_Union[PruneTask, _Mapping]] = ..., check: _Optional[_Union[RestoreTask, _Mapping]] = ..., send: _Optional[_Union[SendTask, _Mapping]] = ..., receive: _Optional[_Union[ReceiveTask, _Mapping]] = ..., scrub: _Optional[_Union[ScrubTask, _Mapping]] = ..., scope: _Optional[_Union[CheckScope, _Mapping]] = ..., upload: _Optional[_Union[UploadTask, _Mapping]] = ...) -> None: ...
 
 class ScrubTask(_message.Message):
     __slots__ = ("id", "action", "urgent", "standby", "snapshot")
@@ -127,7 +129,7 @@ class SnapshotHook(_message.Message):
     def __init__(self, container: _Optional[str] = ..., command: _Optional[_Iterable[str]] = ..., timeout_ms: _Optional[int] = ...) -> None: ...
 
 class CaptureTask(_message.Message):
-    __slots__ = ("snapshot_id", "parent", "epoch", "max_pause_ms", "hook", "stopped", "ahead")
+    __slots__ = ("snapshot_id", "parent", "epoch", "max_pause_ms", "hook", "stopped", "ahead", "has_fallback")
     SNAPSHOT_ID_FIELD_NUMBER: _ClassVar[int]
     PARENT_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
@@ -135,6 +137,7 @@ class CaptureTask(_message.Message):
     HOOK_FIELD_NUMBER: _ClassVar[int]
     STOPPED_FIELD_NUMBER: _ClassVar[int]
     AHEAD_FIELD_NUMBER: _ClassVar[int]
+    HAS_FALLBACK_FIELD_NUMBER: _ClassVar[int]
     snapshot_id: int
     parent: SnapshotRef
     epoch: int
@@ -142,7 +145,20 @@ class CaptureTask(_message.Message):
     hook: SnapshotHook
     stopped: bool
     ahead: bool
-    def __init__(self, snapshot_id: _Optional[int] = ..., parent: _Optional[_Union[SnapshotRef, _Mapping]] = ..., epoch: _Optional[int] = ..., max_pause_ms: _Optional[int] = ..., hook: _Optional[_Union[SnapshotHook, _Mapping]] = ..., stopped: _Optional[bool] = ..., ahead: _Optional[bool] = ...) -> None: ...
+    has_fallback: bool
+    def __init__(self, snapshot_id: _Optional[int] = ..., parent: _Optional[_Union[SnapshotRef, _Mapping]] = ..., epoch: _Optional[int] = ..., max_pause_ms: _Optional[int] = ..., hook: _Optional[_Union[SnapshotHook, _Mapping]] = ..., stopped: _Optional[bool] = ..., ahead: _Optional[bool] = ..., has_fallback: _Optional[bool] = ...) -> None: ...
+
+class UploadTask(_message.Message):
+    __slots__ = ("source", "snapshot", "parent", "source_parent")
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
+    PARENT_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_PARENT_FIELD_NUMBER: _ClassVar[int]
+    source: str
+    snapshot: SnapshotRef
+    parent: SnapshotRef
+    source_parent: SnapshotRef
+    def __init__(self, source: _Optional[str] = ..., snapshot: _Optional[_Union[SnapshotRef, _Mapping]] = ..., parent: _Optional[_Union[SnapshotRef, _Mapping]] = ..., source_parent: _Optional[_Union[SnapshotRef, _Mapping]] = ...) -> None: ...
 
 class RestoreTask(_message.Message):
     __slots__ = ("snapshot", "partial")
@@ -291,10 +307,12 @@ class VolumeTaskStatus(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., state: _Optional[_Union[VolumeTaskState, str]] = ..., step: _Optional[str] = ..., done_bytes: _Optional[int] = ..., total_bytes: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., pause_ms: _Optional[int] = ..., root: _Optional[str] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., epoch: _Optional[int] = ..., damage: _Optional[_Union[DamageReport, _Mapping]] = ..., repaired: _Optional[int] = ..., damaged_snapshots: _Optional[_Iterable[int]] = ..., damaged_files: _Optional[int] = ..., damaged_paths: _Optional[_Iterable[str]] = ..., restored_percent: _Optional[int] = ...) -> None: ...
 
 class OpenVolumeTaskRequest(_message.Message):
-    __slots__ = ("task_id",)
+    __slots__ = ("task_id", "source")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
     task_id: str
-    def __init__(self, task_id: _Optional[str] = ...) -> None: ...
+    source: bool
+    def __init__(self, task_id: _Optional[str] = ..., source: _Optional[bool] = ...) -> None: ...
 
 class OpenVolumeTaskResponse(_message.Message):
     __slots__ = ("repository_key", "endpoint", "region", "bucket", "prefix", "access_key_id", "secret_access_key", "ca_pem", "first_versions", "about")

@@ -28,6 +28,14 @@ class SnapshotTrigger(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     SNAPSHOT_TRIGGER_MOVE: _ClassVar[SnapshotTrigger]
     SNAPSHOT_TRIGGER_IMPORT: _ClassVar[SnapshotTrigger]
 
+class UploadStep(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    UPLOAD_STEP_UNSPECIFIED: _ClassVar[UploadStep]
+    UPLOAD_STEP_BEGIN: _ClassVar[UploadStep]
+    UPLOAD_STEP_FAIL: _ClassVar[UploadStep]
+    UPLOAD_STEP_CANCEL: _ClassVar[UploadStep]
+    UPLOAD_STEP_RELEASE: _ClassVar[UploadStep]
+
 class TransferStep(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     TRANSFER_STEP_UNSPECIFIED: _ClassVar[TransferStep]
@@ -61,6 +69,11 @@ SNAPSHOT_TRIGGER_MANUAL: SnapshotTrigger
 SNAPSHOT_TRIGGER_SCHEDULE: SnapshotTrigger
 SNAPSHOT_TRIGGER_MOVE: SnapshotTrigger
 SNAPSHOT_TRIGGER_IMPORT: SnapshotTrigger
+UPLOAD_STEP_UNSPECIFIED: UploadStep
+UPLOAD_STEP_BEGIN: UploadStep
+UPLOAD_STEP_FAIL: UploadStep
+UPLOAD_STEP_CANCEL: UploadStep
+UPLOAD_STEP_RELEASE: UploadStep
 TRANSFER_STEP_UNSPECIFIED: TransferStep
 TRANSFER_STEP_BEGIN: TransferStep
 TRANSFER_STEP_COPY: TransferStep
@@ -87,7 +100,7 @@ class VolumeSnapshotSpec(_message.Message):
     def __init__(self, volume: _Optional[str] = ...) -> None: ...
 
 class VolumeSnapshotStatus(_message.Message):
-    __slots__ = ("retries", "phase", "trigger", "id", "repository", "root", "parent", "node_id", "volume_uid", "history", "volume_created_at_ms", "volume_size_bytes", "stopped", "started_at_ms", "finished_at_ms", "size_bytes", "files", "transferred_bytes", "pause_ms", "message", "progress", "location", "reason", "location_warning", "restored", "unread", "held_by")
+    __slots__ = ("retries", "phase", "trigger", "id", "repository", "root", "parent", "node_id", "volume_uid", "history", "volume_created_at_ms", "volume_size_bytes", "stopped", "started_at_ms", "finished_at_ms", "size_bytes", "files", "transferred_bytes", "pause_ms", "message", "progress", "location", "reason", "location_warning", "restored", "unread", "held_by", "upload", "local", "authors")
     RETRIES_FIELD_NUMBER: _ClassVar[int]
     PHASE_FIELD_NUMBER: _ClassVar[int]
     TRIGGER_FIELD_NUMBER: _ClassVar[int]
@@ -115,6 +128,9 @@ class VolumeSnapshotStatus(_message.Message):
     RESTORED_FIELD_NUMBER: _ClassVar[int]
     UNREAD_FIELD_NUMBER: _ClassVar[int]
     HELD_BY_FIELD_NUMBER: _ClassVar[int]
+    UPLOAD_FIELD_NUMBER: _ClassVar[int]
+    LOCAL_FIELD_NUMBER: _ClassVar[int]
+    AUTHORS_FIELD_NUMBER: _ClassVar[int]
     retries: int
     phase: SnapshotPhase
     trigger: SnapshotTrigger
@@ -142,7 +158,44 @@ class VolumeSnapshotStatus(_message.Message):
     restored: _volume_task_pb2.RestoreTest
     unread: ReadFailure
     held_by: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, retries: _Optional[int] = ..., phase: _Optional[_Union[SnapshotPhase, str]] = ..., trigger: _Optional[_Union[SnapshotTrigger, str]] = ..., id: _Optional[int] = ..., repository: _Optional[str] = ..., root: _Optional[str] = ..., parent: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., history: _Optional[str] = ..., volume_created_at_ms: _Optional[int] = ..., volume_size_bytes: _Optional[int] = ..., stopped: _Optional[bool] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[_volume_pb2.TaskProgress, _Mapping]] = ..., location: _Optional[str] = ..., reason: _Optional[str] = ..., location_warning: _Optional[str] = ..., restored: _Optional[_Union[_volume_task_pb2.RestoreTest, _Mapping]] = ..., unread: _Optional[_Union[ReadFailure, _Mapping]] = ..., held_by: _Optional[_Iterable[str]] = ...) -> None: ...
+    upload: SnapshotUpload
+    local: LocalSnapshot
+    authors: _containers.RepeatedCompositeFieldContainer[SnapshotAuthor]
+    def __init__(self, retries: _Optional[int] = ..., phase: _Optional[_Union[SnapshotPhase, str]] = ..., trigger: _Optional[_Union[SnapshotTrigger, str]] = ..., id: _Optional[int] = ..., repository: _Optional[str] = ..., root: _Optional[str] = ..., parent: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., history: _Optional[str] = ..., volume_created_at_ms: _Optional[int] = ..., volume_size_bytes: _Optional[int] = ..., stopped: _Optional[bool] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[_volume_pb2.TaskProgress, _Mapping]] = ..., location: _Optional[str] = ..., reason: _Optional[str] = ..., location_warning: _Optional[str] = ..., restored: _Optional[_Union[_volume_task_pb2.RestoreTest, _Mapping]] = ..., unread: _Optional[_Union[ReadFailure, _Mapping]] = ..., held_by: _Optional[_Iterable[str]] = ..., upload: _Optional[_Union[SnapshotUpload, _Mapping]] = ..., local: _Optional[_Union[LocalSnapshot, _Mapping]] = ..., authors: _Optional[_Iterable[_Union[SnapshotAuthor, _Mapping]]] = ...) -> None: ...
+
+class SnapshotUpload(_message.Message):
+    __slots__ = ("id", "node_id", "repository", "parent", "failure", "failures", "failed_at_ms")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    REPOSITORY_FIELD_NUMBER: _ClassVar[int]
+    PARENT_FIELD_NUMBER: _ClassVar[int]
+    FAILURE_FIELD_NUMBER: _ClassVar[int]
+    FAILURES_FIELD_NUMBER: _ClassVar[int]
+    FAILED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    id: int
+    node_id: str
+    repository: str
+    parent: str
+    failure: str
+    failures: int
+    failed_at_ms: int
+    def __init__(self, id: _Optional[int] = ..., node_id: _Optional[str] = ..., repository: _Optional[str] = ..., parent: _Optional[str] = ..., failure: _Optional[str] = ..., failures: _Optional[int] = ..., failed_at_ms: _Optional[int] = ...) -> None: ...
+
+class LocalSnapshot(_message.Message):
+    __slots__ = ("repository", "root")
+    REPOSITORY_FIELD_NUMBER: _ClassVar[int]
+    ROOT_FIELD_NUMBER: _ClassVar[int]
+    repository: str
+    root: str
+    def __init__(self, repository: _Optional[str] = ..., root: _Optional[str] = ...) -> None: ...
+
+class SnapshotAuthor(_message.Message):
+    __slots__ = ("app", "revision")
+    APP_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    app: str
+    revision: int
+    def __init__(self, app: _Optional[str] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class VolumeSnapshot(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status", "deleting")
@@ -405,12 +458,26 @@ class ScheduleVolumeSnapshot(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., volume: _Optional[str] = ..., due_at_ms: _Optional[int] = ...) -> None: ...
 
 class BeginVolumeSnapshot(_message.Message):
-    __slots__ = ("namespace", "name")
+    __slots__ = ("namespace", "name", "local_first")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
+    LOCAL_FIRST_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+    local_first: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., local_first: _Optional[bool] = ...) -> None: ...
+
+class AdvanceSnapshotUpload(_message.Message):
+    __slots__ = ("namespace", "name", "step", "message")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    STEP_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    step: UploadStep
+    message: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., step: _Optional[_Union[UploadStep, str]] = ..., message: _Optional[str] = ...) -> None: ...
 
 class FailVolumeSnapshot(_message.Message):
     __slots__ = ("namespace", "name", "id", "message")

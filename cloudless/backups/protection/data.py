@@ -10,7 +10,7 @@ from cloudless.backups.protection.machines import Machines
 from cloudless.problems.model import Facts
 from cloudless.problems.rules.nodes import is_ready
 from cloudless.problems.rules.offsite import PASSWORD_CHANGED
-from cloudless.problems.rules.snapshots import has_failed, unread_cause
+from cloudless.problems.rules.snapshots import has_failed, unread_cause, upload_failure
 from cloudless.problems.unprotected import gap_of, unmanaged_step
 from cloudless.resources.bucket.snapshots import SCHEDULE
 from cloudless.resources.snapshotschedule.model import AWAITS_STANDBY, DEFAULT, EXEMPT, is_hourly
@@ -189,6 +189,7 @@ class Volume(Data):
         warnings = (
             *full,
             failure,
+            upload_failure(snapshots),
             *_unusable(snapshots),
             unread,
             _failed_check(check, facts.now_ms),

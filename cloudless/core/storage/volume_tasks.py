@@ -43,6 +43,17 @@ class CaptureTask:
     hook: SnapshotHook | None = None
     stopped: bool = False  # the last step of a move: wait until nothing uses the volume; no pause limit applies
     ahead: bool = False  # the advance copy of a move: it need not be consistent, so nothing is frozen
+    has_fallback: bool = False  # if the repository does not answer, the snapshot is taken into another, so fail early
+
+
+@quick_frozen
+class UploadTask:
+    """Copies a snapshot from the fabric's object store into the task's repository, under the same id."""
+
+    source: str = ""  # the repository that has the snapshot
+    snapshot: SnapshotRef = SnapshotRef()
+    parent: SnapshotRef | None = None  # in the task's repository
+    source_parent: SnapshotRef | None = None  # the same snapshot in the source; None: that no longer has it
 
 
 @quick_frozen
@@ -110,7 +121,7 @@ class VolumeTask:
 
     id: str = ""  # stays the same while the task is listed, although `capture.epoch` and `prune.keep` may change
     repository: str = ""
-    volume_uid: str = ""  # empty for a prune
+    volume_uid: str = ""  # empty for a prune and an upload
     capture: CaptureTask | None = None
     restore: RestoreTask | None = None
     prune: PruneTask | None = None
@@ -119,11 +130,12 @@ class VolumeTask:
     receive: ReceiveTask | None = None
     scrub: ScrubTask | None = None
     scope: CheckScope | None = None  # with `check`
+    upload: UploadTask | None = None
 
     @property
     def kind(self) -> str:
         """Returns the name of the kind of task that is set; empty for a task of a newer release."""
-        kinds = ("capture", "restore", "prune", "check", "send", "receive", "scrub")
+        kinds = ("capture", "restore", "prune", "check", "send", "receive", "scrub", "upload")
         return next((kind for kind in kinds if getattr(self, kind, None) is not None), "")
 
     @property

@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from itertools import takewhile
 from typing import TYPE_CHECKING, Final
 
 from cloudless.api.v1 import volumesnapshot_pb2 as pb
@@ -23,6 +24,14 @@ def unread_cause(statuses: Iterable[pb.VolumeSnapshotStatus], now_ms: int) -> st
     return f"its snapshots could not be read back for {waited}: {unread.cause}" if unread else ""
 
 
+def upload_failure(snapshots: Iterable[pb.VolumeSnapshot]) -> str:
+    """Returns why the newest of a volume's snapshots are not at their destination, or an empty string."""
+    ready = sorted((snapshot for snapshot in snapshots if snapshot.status.root), key=lambda ready: -ready.status.id)
+    behind = takewhile(lambda snapshot: snapshot.status.HasField("upload"), ready)
+    failed = next((snapshot for snapshot in behind if snapshot.status.upload.failure), None)
+    return f"snapshot {failed.metadata.name} is not off-site yet: {failed.status.upload.failure}" if failed else ""
+
+
 def has_failed(snapshot: pb.VolumeSnapshot, volume: volume_pb2.PersistentVolume) -> bool:
     """Returns whether the snapshot has failed, unless the cause was a loss from which its volume has been restored."""
     status = snapshot.status
@@ -31,7 +40,7 @@ def has_failed(snapshot: pb.VolumeSnapshot, volume: volume_pb2.PersistentVolume)
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
-    """Yields, per volume, problems for lost, unreadable, failed and long-pending snapshots."""
+    """Yields, per volume, problems for lost, unreadable, failed, not uploaded and long-pending snapshots."""
     volumes = {
         (volume.metadata.namespace, volume.metadata.name): volume for volume in facts.volumes if not volume.deleting
     }
@@ -60,6 +69,11 @@ def problems(facts: Facts) -> Iterator[Problem]:
         if cause := unread_cause([snapshot.status for snapshot in ready[-1:]], facts.now_ms):
             remedy = "check the endpoint and its keys; `cloudlessctl backup target --wait` tries again"
             yield Problem(Severity.WARNING, "volume", volume, "SnapshotsUnreadable", cause, remedy, namespace)
+        if cause := upload_failure(stored):
+            remedy = (
+                "check the endpoint and its keys; the fabric retries, and `cloudlessctl backup now` does so at once"
+            )
+            yield Problem(Severity.WARNING, "volume", volume, "SnapshotNotOffsite", cause, remedy, namespace)
         if failed:
             cause = f"snapshot {failed[-1].metadata.name} failed: {failed[-1].status.message}; {left}"
             severity = Severity.WARNING if is_default(failed[-1]) else Severity.ERROR

@@ -20,6 +20,8 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import volumesnapshot_pb2
 
 DATA_LOST: Final = "DataLost"  # the `reason` of a ready snapshot that cannot be restored in full
+BACKUP_NOW: Final = "cloudless.dev/backup-now"  # label of the snapshots that `backup now` takes
+BACKUP_NOW_KEPT: Final = 3  # of them, for each volume
 
 
 @quick_frozen
@@ -58,6 +60,35 @@ class ReadFailure:
 
 
 @quick_frozen
+class SnapshotUpload:
+    """Describes the copying of a snapshot from the fabric's object store to its destination."""
+
+    id: int = 0  # the log index at which the running attempt began; 0: none is running
+    node_id: str = ""  # of the running attempt
+    repository: str = ""  # at the destination; empty before the first attempt
+    parent: str = ""  # the snapshot there that the running attempt builds on
+    failure: str = ""  # of the latest attempt that has ended
+    failures: int = 0
+    failed_at_ms: int = 0
+
+
+@quick_frozen
+class LocalSnapshot:
+    """Locates a snapshot in the fabric's object store."""
+
+    repository: str = ""
+    root: str = ""
+
+
+@quick_frozen
+class SnapshotAuthor:
+    """Names the revision that an app ran when a snapshot of one of its volumes was taken."""
+
+    app: str = ""
+    revision: int = 0
+
+
+@quick_frozen
 class VolumeSnapshotStatus:
     phase: SnapshotPhase | None = None
     trigger: SnapshotTrigger | None = None
@@ -86,6 +117,9 @@ class VolumeSnapshotStatus:
     restored: Annotated[RestoreTest | None, Since(19)] = None  # the latest that it has passed
     unread: Annotated[ReadFailure | None, Since(19)] = None  # of its repository; computed when read
     held_by: Annotated[tuple[str, ...], Since(19)] = ()  # the keepers that have all of its chunks; computed when read
+    upload: Annotated[SnapshotUpload | None, Since(20)] = None  # not None: it is only in the fabric so far
+    local: Annotated[LocalSnapshot | None, Since(20)] = None  # beside `repository`, which is then at its destination
+    authors: Annotated[tuple[SnapshotAuthor, ...], Since(20)] = ()
 
 
 @quick_frozen

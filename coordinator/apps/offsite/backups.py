@@ -15,7 +15,7 @@ from cloudless.coordinator.apps.core import leftovers, members
 from cloudless.coordinator.apps.core.members import Members, Name
 from cloudless.coordinator.apps.definitions import contents, resources
 from cloudless.coordinator.apps.offsite.coverage import local_images
-from cloudless.coordinator.apps.restore_points import plan
+from cloudless.coordinator.apps.restore_points import lineage
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.coordinator.volumes.core.protection import is_covered, protection_of
@@ -51,7 +51,7 @@ def backup_of(state: State, envelope: Envelope, app: App, present: members.Names
         local_images=local,
         workloads=[_resource(envelope, "Workload", workload).workload for workload in workloads],
     )
-    volumes = {("Volume", volume.metadata.name): volume for volume in plan.volumes_of(state, app)}
+    volumes = {("Volume", volume.metadata.name): volume for volume in lineage.volumes_of(state, app)}
     backup.volumes.extend(_volume(state, volume) for volume in volumes.values())
     backup.snapshots.extend(snapshots_of(state, app))
     followed = (followed_by(state, volume) for volume in volumes.values())
@@ -137,10 +137,10 @@ def data_digest(snapshots: Iterable[pb.AppBackupSnapshot]) -> str:
 def snapshots_of(state: State, app: App) -> Iterator[pb.AppBackupSnapshot]:
     """Yields the entry of the snapshot that the app's copy names for each of its volumes."""
     namespace, repositories = app.metadata.namespace, state.table(VolumeRepository)
-    for name, snapshot in plan.snapshots_for(state, app).items():
+    for name, snapshot in lineage.off_site_snapshots(state, app).items():
         status, repository = snapshot.status, repositories[namespace, snapshot.status.repository]
         volume = state.table(PersistentVolume)[namespace, name]
-        histories = () if name in plan.returning_to(state, app) else plan.histories_of(state, volume)
+        histories = () if name in lineage.returning_to(state, app) else lineage.histories_of(state, volume)
         # A snapshot that is lost, or that the volume's contents do not descend from, must not pass for a later one.
         own = filter(is_usable, own_snapshots(state, volume))
         left = (

@@ -179,6 +179,8 @@ def _pending_volume(state: State, volume: PersistentVolume, target: OffsiteTarge
         if (repository := repositories.get((namespace, snapshot.status.repository)))
         if repository.destination == target.destination
     ]
+    if (gap := _pending_upload(state, volume, target)) is not None:
+        return gap
     newest = next(filter(is_usable, reversed(there)), None)
     flaw, unread = (flaw_of(state, newest), repository_of(state, newest).unread) if newest else ("", None)
     if newest and not flaw and not unread:
@@ -197,6 +199,17 @@ def _pending_volume(state: State, volume: PersistentVolume, target: OffsiteTarge
     return pb.OffsiteGap(
         kind="volume", namespace=namespace, name=name, cause=cause or "its first snapshot is due", failed=failed
     )
+
+
+def _pending_upload(state: State, volume: PersistentVolume, target: OffsiteTarget) -> pb.OffsiteGap | None:
+    """Returns the gap of a volume whose newest snapshot is only in the fabric so far, or None."""
+    taken = [snapshot for snapshot in own_snapshots(state, volume) if is_usable(snapshot)]
+    if not taken or (upload := taken[-1].status.upload) is None:
+        return None
+    failed = bool(upload.failure) and upload.failed_at_ms >= target.since_ms
+    cause = f"snapshot {taken[-1].metadata.name} is only in the fabric so far{f': {upload.failure}' if failed else ''}"
+    metadata = volume.metadata
+    return pb.OffsiteGap(kind="volume", namespace=metadata.namespace, name=metadata.name, cause=cause, failed=failed)
 
 
 def _uncovered_volume(state: State, volume: PersistentVolume) -> pb.OffsiteGap:

@@ -1,5 +1,5 @@
-"""Records the restore points of each app, and writes its copy to the off-site target: after the app or its snapshots
-have changed, after the copy was lost there, and once a day."""
+"""Writes the copy of each app to the off-site target: after the app or its snapshots have changed, after the copy was
+lost there, and once a day. It also removes the expired restore points, together with their copies."""
 
 import contextlib
 import functools
@@ -114,9 +114,15 @@ class Saver:
         return RecordSavedApps(self._target.since_ms, tuple(saved), tuple(forgotten))
 
     def _has_new_data(self, app: App, saved: SavedApp) -> bool:
-        """Returns whether the app's snapshots have changed since its last successful copy."""
+        """Returns whether the app's snapshots or points have changed since its last successful copy."""
         data = backups.data_digest(backups.snapshots_of(self._state, app))
-        return not (saved.failure or saved.digest == _DOWN or saved.digest.endswith(data))
+        is_saved = saved.digest.endswith(data) and self._uncopied_point(app, saved) is None
+        return not (saved.failure or saved.digest == _DOWN or is_saved)
+
+    def _uncopied_point(self, app: App, saved: SavedApp) -> Key | None:
+        """Returns the key of the point that the app's next copy would hold, unless the target has that point."""
+        point = plan.copied_point(self._state, app)
+        return POINTS.key(point) if point is not None and not self._copies_of([point], saved) else None
 
     def _attempt(self, before: SavedApp, work: Callable[[], SavedApp]) -> SavedApp:
         """Runs `work`, and returns its result, or `before` with the failure. An endpoint's outage is remembered."""
@@ -138,7 +144,8 @@ class Saver:
             )
         backup = backups.backup_of(self._state, self._envelope, app, present)
         data, digest = backup.SerializeToString(), _DOWN if is_down else backups.digest_of(backup, digest_key)
-        if digest == before.digest and 0 <= self._now_ms - before.saved_at_ms < REFRESH_MS:
+        point = self._uncopied_point(app, before)
+        if digest == before.digest and point is None and 0 <= self._now_ms - before.saved_at_ms < REFRESH_MS:
             return before
         earlier = app.metadata.annotations.get(RESTORED_FROM, "")
         about = About(
@@ -157,7 +164,8 @@ class Saver:
             spared = {_reference(copy) for copy in self._copies_of(points_of(self._state, app), before).values()}
             written = app_copies.write(repository, data, about, spared=spared)
         repeats = digest.partition(".")[0] == before.digest.partition(".")[0]
-        self.copies.written[before.key] = RestorePointCopy(*self._place(before), written.id, written.root, repeats)
+        if point is not None:
+            self.copies.written[point] = RestorePointCopy(*self._place(before), written.id, written.root, repeats)
         return replace(before, saved_at_ms=self._now_ms, revision=app.current.number, digest=digest)
 
     def _copies_of(self, points: Iterable[RestorePoint], app: SavedApp) -> dict[Key, RestorePointCopy]:
@@ -228,14 +236,14 @@ def one_pass(
     compares: bool,
     open_: Open = _open,
 ) -> list[Command]:
-    """Writes the copies that are due, and returns the entries that record them and the restore points. Blocks."""
+    """Writes the copies that are due, and returns the entries that record them and amend the points. Blocks."""
     copies, commands = plan.Copies(), list[Command]()
     if (target := protection_of(state).offsite) is not None:
         saver = Saver(state, envelope, target, now_ms=now_ms, open_=open_, reads_back=reads_back, compares=compares)
         saved, copies = saver.run(digest_key), saver.copies
         commands += [saved] if saved.saved or saved.forgotten else []
-    # The points come first: whoever sees that an app is saved expects its point.
-    return [*plan.entries(state, copies, now_ms=now_ms), *commands]
+    # The points come first: whoever sees that an app is saved expects that of its point too.
+    return [*plan.amendments(state, copies), *commands]
 
 
 class AppSaving(LeaderLoop):
@@ -252,7 +260,7 @@ class AppSaving(LeaderLoop):
         self._seen_at_ms = self._read_back_at_ms = 0
 
     async def lead(self, term: int) -> None:
-        """Records restore points and saves apps, if their inputs have changed or a retry or check is due."""
+        """Saves apps and amends their restore points, if their inputs have changed or a retry or check is due."""
         state, now_ms = self._store.snapshot.state, self._store.now_ms()
         target, saved = protection_of(state).offsite, protection_of(state).saved_apps
         if target is None and not len(state.table(VolumeSnapshot)) + len(state.table(RestorePoint)):
@@ -307,10 +315,11 @@ def _inputs(state: State) -> object:
 
 
 def _data_inputs(state: State) -> object:
-    """Returns all that decides which snapshots a restore point has."""
+    """Returns all that decides which snapshots a copy names, and which points it may hold."""
     return (
+        state.table(RestorePoint),
         {
-            key: (snapshot.status.phase, is_restorable(state, snapshot))
+            key: (snapshot.status.phase, snapshot.status.upload, is_restorable(state, snapshot))
             for key, snapshot in state.table(VolumeSnapshot).items()
         },
         {key: volume.status.history for key, volume in state.table(PersistentVolume).items()},

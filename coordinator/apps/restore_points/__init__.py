@@ -1,8 +1,10 @@
-"""Manages restore points, each of which is a revision of an app with a snapshot of each of its volumes.
+"""Manages restore points: a snapshot of each volume of an app, with the revision that wrote their data.
 
-plan    pure: when an app gets a point, and when one expires
-choice  pure: the status of a point, and the one that a restore uses
-state   stores them
+plan       pure: when an app gets a point, and when one expires
+lineage    pure: the snapshots that the data of an app descends from, and those that its off-site copy names
+choice     pure: the status of a point, and the one that a restore uses
+recording  the leader's loop that records new points
+state      stores them
 
-`offsite.saving` runs the plan, because a point is also a copy at the off-site target, if there is one.
+`offsite.saving` removes the expired points, because a point may also have a copy at the off-site target.
 """

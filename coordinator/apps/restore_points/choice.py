@@ -3,12 +3,14 @@
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 
+from cloudless.backups.repository.about import ID_CHARS
 from cloudless.coordinator.apps.core import members
+from cloudless.coordinator.apps.restore_points import lineage
 from cloudless.coordinator.apps.updates import volumes
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.protection import protection_of
 from cloudless.coordinator.volumes.core.restore_points import copy_place, is_whole, points_of, snapshot_of
-from cloudless.coordinator.volumes.core.snapshots import is_restorable, restored_at_ms
+from cloudless.coordinator.volumes.core.snapshots import is_restorable, own_snapshots, restored_at_ms
 from cloudless.core.containers import references
 from cloudless.core.secret import SecretRecord
 from cloudless.errors import FailedPrecondition, NotFound
@@ -74,14 +76,19 @@ def restored_parts(state: State, app: App, point: RestorePoint) -> list[RestoreP
 
 def choose(state: State, app: App, *, point_id: str, at_ms: int) -> tuple[RestorePoint, list[str]]:
     """Returns the point with this id, or else the newest intact one that is not later than `at_ms`, and warnings.
-    Raises NotFound (RestorePointNotFound) and FailedPrecondition (RestorePointDamaged)."""
+    Without either, it passes over the data that a restore has replaced. Raises NotFound (RestorePointNotFound) and
+    FailedPrecondition (RestorePointDamaged)."""
     name, points = app.metadata.name, listed(state, app)
     remedy = f"see `cloudlessctl app restore-points {name}`"
     if point_id:
-        found = [point for point in points if point.id == point_id]
+        found = [point for point in points if point_id in (point.id, point.copy and point.copy.root[:ID_CHARS])]
         missing = f"has no restore point {point_id[:80]}"
     elif points:
-        found = [point for point in points if not at_ms or point.created_at_ms <= at_ms]
+        found = (
+            [point for point in points if _finished_at_ms(state, point) <= at_ms]
+            if at_ms
+            else _past(state, app, points)
+        )
         missing = f"has no restore point that old; its oldest is of {instant(points[0].created_at_ms)}"
     else:
         found, missing = [], "has no restore point, because none of its volumes has a snapshot"
@@ -97,6 +104,25 @@ def choose(state: State, app: App, *, point_id: str, at_ms: int) -> tuple[Restor
     raise FailedPrecondition(skipped[0], reason="RestorePointDamaged", remedy=remedy)
 
 
+def _finished_at_ms(state: State, point: RestorePoint) -> int:
+    """Returns the time after which nothing was written that the point holds."""
+    snapshots = filter(None, (snapshot_of(state, point.metadata.namespace, part) for part in point.volumes))
+    return max((point.created_at_ms, *(snapshot.status.finished_at_ms for snapshot in snapshots)))
+
+
+def _past(state: State, app: App, points: list[RestorePoint]) -> list[RestorePoint]:
+    """Returns the points without those whose data a restore has left behind; all if no other remains."""
+    ancestors = (snapshot for volume in lineage.volumes_of(state, app) for snapshot in lineage.ancestors(state, volume))
+    ids = {snapshot.status.id for snapshot in ancestors}
+    replaced = {
+        snapshot.status.id
+        for volume in lineage.volumes_of(state, app)
+        for snapshot in own_snapshots(state, volume)
+        if snapshot.status.id not in ids and is_restorable(state, snapshot)
+    }
+    return [point for point in points if replaced.isdisjoint(part.snapshot_id for part in point.volumes)] or points
+
+
 def newer_secrets(state: State, app: App, point: RestorePoint) -> Iterator[str]:
     """Yields a warning for each secret of the app's workloads that has changed since the point. `state` must be from
     after the rollback, whose own secrets are those of the point."""
@@ -108,7 +134,8 @@ def newer_secrets(state: State, app: App, point: RestorePoint) -> Iterator[str]:
     for name in sorted(names - stated if is_rolled_back else names):
         record = state.table(SecretRecord).get((app.metadata.namespace, name))
         if record is not None and record.secret.updated_at_ms > point.created_at_ms:
-            earlier = f"; `backup restore-files` gets the earlier one from {point.id}" if point.copy else ""
+            copy = point.copy.root[:ID_CHARS] if point.copy else ""
+            earlier = copy and f"; `backup restore-files` gets the earlier one from {copy}"
             yield f"secret/{name} has changed since the point, and keeps its present value{earlier}"
 
 

@@ -1,176 +1,156 @@
-"""Decides which snapshots the next restore point of an app has, and which points expire."""
+"""Decides which restore points an app gets, which have a copy at the off-site target, and which expire."""
 
 import hashlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import groupby
 from typing import Final
 
 from cloudless.backups.repository.about import ID_CHARS
-from cloudless.coordinator.apps.core import history, members
+from cloudless.coordinator.apps.core import history
+from cloudless.coordinator.apps.restore_points import lineage
 from cloudless.coordinator.apps.restore_points.state import RecordRestorePoints
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
-from cloudless.coordinator.volumes.core.restore_points import (
-    POINTS,
-    AppKey,
-    by_app,
-    has_data,
-    is_whole,
-    points_of,
-    snapshot_of,
-)
-from cloudless.coordinator.volumes.core.snapshots import (
-    history_of,
-    is_restorable,
-    latest_snapshot,
-    own_snapshots,
-    snapshots_of,
-)
+from cloudless.coordinator.volumes.core.restore_points import POINTS, by_app, is_whole, points_of
+from cloudless.coordinator.volumes.core.snapshots import is_restorable, own_snapshots
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
-from cloudless.resources.app.model import REVISIONS_MAX, App
+from cloudless.resources.app.model import App, AppRevision
 from cloudless.resources.app.restore_point import RestorePoint, RestorePointCopy, RestorePointVolume
-from cloudless.resources.app.updates import AppUpdatePhase as Phase
 from cloudless.resources.volume.model import PersistentVolume
-from cloudless.resources.volume.transfer import TransferKind
-from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeSnapshot
+from cloudless.resources.volumesnapshot.model import SnapshotTrigger, VolumeSnapshot
 
 POINTS_MAX: Final = 300  # of an app
-_ROUND_MS: Final = 60_000  # snapshots that were asked for within this time belong in one point
-_UNFINISHED: Final = (SnapshotPhase.PENDING, SnapshotPhase.CAPTURING)
+
+_Round = dict[str, VolumeSnapshot]  # by the name of their volume
 
 
 @dataclass
 class Copies:
-    """Holds what one pass has done and found at the off-site target."""
+    """Holds what one pass has done and found at the off-site target, by the key of the point."""
 
-    written: dict[AppKey, RestorePointCopy] = field(default_factory=dict)
+    written: dict[Key, RestorePointCopy] = field(default_factory=dict)
     lost: set[Key] = field(default_factory=set)  # the points whose copy is gone
     undeleted: set[Key] = field(default_factory=set)  # the expired points whose copy is still there
 
 
-def entries(state: State, copies: Copies, *, now_ms: int) -> Iterator[RecordRestorePoints]:
-    """Yields an entry for each app whose points change."""
-    left = dict(by_app(state.table(RestorePoint)))
-    for (namespace, name), app in sorted(state.table(App).items()):
-        points = left.pop(key := (namespace, name, app.created_at_ms), ())
-        removed = [point.metadata for point in expired(state, points) if POINTS.key(point) not in copies.undeleted]
-        lost = (point for point in points if POINTS.key(point) in copies.lost and point.metadata not in removed)
-        stored = [replace(point, copy=None) for point in lost]
-        if app.history and (new := _next_point(state, app, copies.written.get(key), now_ms=now_ms)):
-            stored.append(new)
+def additions(state: State) -> Iterator[RecordRestorePoints]:
+    """Yields an entry for each app that has snapshots which are newer than its points."""
+    for _, app in sorted(state.table(App).items()) if len(state.table(VolumeSnapshot)) else ():
+        if app.history and (new := tuple(_new_points(state, app))):
+            yield RecordRestorePoints(new)
+
+
+def amendments(state: State, copies: Copies) -> Iterator[RecordRestorePoints]:
+    """Yields an entry for each app with points that expire, or whose copies have changed."""
+    changed: dict[Key, RestorePointCopy | None] = {**dict.fromkeys(copies.lost), **copies.written}
+    for (namespace, name, created_at_ms), points in by_app(state.table(RestorePoint)).items():
+        app = state.table(App).get((namespace, name))
+        if app is None or app.created_at_ms != created_at_ms:  # the copies stay: a deleted app is restored from them
+            removed = [point.metadata for point in points]
+        else:
+            removed = [point.metadata for point in expired(state, points) if POINTS.key(point) not in copies.undeleted]
+        kept = (point for point in points if POINTS.key(point) in changed and point.metadata not in removed)
+        stored = tuple(replace(point, copy=changed[POINTS.key(point)]) for point in kept)
         if stored or removed:
-            yield RecordRestorePoints(tuple(stored), tuple(removed))
-    for points in left.values():  # their copies stay, because a deleted app is restored from them
-        yield RecordRestorePoints(removed=tuple(point.metadata for point in points))
-
-
-def volumes_of(state: State, app: App) -> list[PersistentVolume]:
-    """Returns the volumes with data that the app owns or mounts, in the order of their names."""
-    found = {volume.metadata.name: volume for volume in members.volumes_of(state, app.metadata)}
-    for record in members.workloads_of(state, app.metadata):
-        for name in (volume.persistent.name for volume in record.spec.volumes if volume.persistent):
-            if (volume := state.table(PersistentVolume).get((app.metadata.namespace, name))) is not None:
-                found[name] = volume
-    return [volume for _, volume in sorted(found.items()) if has_data(volume)]
-
-
-def snapshots_for(state: State, app: App) -> dict[str, VolumeSnapshot]:
-    """Returns the snapshots that a point of the app would have now, by the name of their volume."""
-    if not len(state.table(VolumeSnapshot)):
-        return {}
-    volumes = volumes_of(state, app)
-    newest = {volume.metadata.name: found for volume in volumes if (found := _newest(state, volume))}
-    if returning := returning_to(state, app):  # the app has its earlier revision already, and the data follows
-        return newest | {
-            name: snapshot for name, snapshot in returning.items() if name in newest and is_restorable(state, snapshot)
-        }
-    update = app.update.running if app.update else None
-    # An update's own snapshots are temporary.
-    if (update is not None and update.phase is not Phase.RECOVERING) or _is_within_round(state, volumes, newest):
-        last = points_of(state, app)[-1:]
-        parts = (part for point in last for part in point.volumes)
-        held = {part.name: snapshot_of(state, app.metadata.namespace, part) for part in parts}
-        intact = {
-            name: snapshot
-            for name, snapshot in held.items()
-            if name in newest and snapshot and is_restorable(state, snapshot)
-        }
-        return intact if len(intact) == len(held) else newest
-    return newest
-
-
-def returning_to(state: State, app: App) -> dict[str, VolumeSnapshot]:
-    """Returns the snapshots from which the app's volumes are being restored, by the name of their volume."""
-    update, snapshots = app.update.running if app.update else None, state.table(VolumeSnapshot)
-    if update is None or not update.restore_data or update.phase not in (Phase.REVERTING, Phase.RESTORING):
-        return {}
-    named = ((volume.name, snapshots.get((app.metadata.namespace, volume.before))) for volume in update.volumes)
-    return {name: snapshot for name, snapshot in named if snapshot is not None}
-
-
-def _newest(state: State, volume: PersistentVolume) -> VolumeSnapshot | None:
-    """Returns the newest intact snapshot that the volume's present contents descend from."""
-    histories, base = histories_of(state, volume), latest_snapshot(state, volume)
-    own = [snapshot for snapshot in reversed(own_snapshots(state, volume)) if snapshot.status.history in histories]
-    own += [base] if base is not None and base.spec.volume == volume.metadata.name else []
-    return next((snapshot for snapshot in own if is_restorable(state, snapshot)), None)
-
-
-def histories_of(state: State, volume: PersistentVolume) -> set[str]:
-    """Returns the histories of the snapshots that the volume's contents descend from. A failover to a standby begins a
-    new one, although the standby has continued the one before."""
-    present, transfer = history_of(volume), volume.status.transfer
-    if transfer is None or transfer.kind is not TransferKind.FAILOVER or not transfer.direct:
-        return {present}
-    before = [snapshot.status.history for snapshot in own_snapshots(state, volume) if snapshot.status.id < transfer.id]
-    return {present, *before[-1:]}
-
-
-def _is_within_round(state: State, volumes: Sequence[PersistentVolume], newest: dict[str, VolumeSnapshot]) -> bool:
-    """Returns whether a snapshot is still being taken that was asked for together with the newest finished one."""
-    asked_at_ms = max((snapshot.created_at_ms for snapshot in newest.values()), default=0)
-    return any(
-        snapshot.status.phase in _UNFINISHED and abs(snapshot.created_at_ms - asked_at_ms) < _ROUND_MS
-        for volume in volumes
-        if volume.metadata.name not in newest or newest[volume.metadata.name].created_at_ms != asked_at_ms
-        for snapshot in snapshots_of(state, volume.metadata.namespace, volume.metadata.name)
-    )
-
-
-def _next_point(state: State, app: App, copy: RestorePointCopy | None, *, now_ms: int) -> RestorePoint | None:
-    """Returns a point if the app has snapshots, and they, its revision or its `copy` are new."""
-    parts = tuple(
-        RestorePointVolume(name, snap.metadata.name, snap.status.id, snap.status.started_at_ms, snap.status.size_bytes)
-        for name, snap in snapshots_for(state, app).items()
-    )
-    last = next(reversed(points_of(state, app)), RestorePoint())
-    if not parts or (copy is None and (last.volumes, last.app_revision.number) == (parts, app.current.number)):
-        return None
-    created_at_ms = max(now_ms, last.created_at_ms + 1)  # their order must survive a clock that goes back
-    namespace, name = app.metadata.namespace, app.metadata.name
-    digest = copy.root if copy else hashlib.sha256(f"{namespace}/{name}/{created_at_ms}".encode()).hexdigest()
-    needed = tuple(member for member in app.current.members if member.stored)
-    return RestorePoint(
-        Metadata(f"{name}.{digest[:ID_CHARS]}", namespace),
-        id=digest[:ID_CHARS],
-        app=name,
-        app_created_at_ms=app.created_at_ms,
-        created_at_ms=created_at_ms,
-        app_revision=replace(history.unjudged(app.current), members=needed),
-        volumes=parts,
-        copy=copy,
-    )
+            yield RecordRestorePoints(stored, tuple(removed))
 
 
 def expired(state: State, points: Sequence[RestorePoint]) -> Iterator[RestorePoint]:
-    """Yields those of one app's points that have lost a snapshot, or that add too little. They are oldest first.
-
-    Of many points with the same snapshots, the first and the last stay, apart from the app's latest points."""
-    whole = [point for point in points if is_whole(state, point)]
-    runs = [list(run) for _, run in groupby(whole, key=lambda point: point.volumes)]
-    kept = {point.id for run in runs for point in (run[0], run[-1])} | {point.id for point in whole[-REVISIONS_MAX:]}
-    if len(kept) > POINTS_MAX:
-        kept = {run[0].id for run in runs[-POINTS_MAX + 1 :]} | {whole[-1].id}
+    """Yields those of one app's points that have lost a snapshot, or are beyond the limit. They are oldest first."""
+    kept = {point.id for point in [point for point in points if is_whole(state, point)][-POINTS_MAX:]}
     return (point for point in points if point.id not in kept)
+
+
+def copied_point(state: State, app: App) -> RestorePoint | None:
+    """Returns the point that a copy of the app would hold now: one with its revision and its off-site snapshots."""
+    wanted = (_parts(lineage.off_site_snapshots(state, app)), app.current.number)
+    return next(
+        (point for point in points_of(state, app) if (point.volumes, point.app_revision.number) == wanted), None
+    )
+
+
+def _new_points(state: State, app: App) -> Iterator[RestorePoint]:
+    """Yields a point for each round of snapshots since the app's newest point."""
+    volumes = lineage.volumes_of(state, app)
+    whole = (point for point in points_of(state, app) if is_whole(state, point))
+    known = {(part.snapshot, part.snapshot_id) for point in whole for part in point.volumes}
+    taken = (snapshot for volume in volumes for snapshot in own_snapshots(state, volume))
+    own = [item for item in taken if item.created_at_ms >= app.created_at_ms and is_restorable(state, item)]
+    rounds = _rounds(app, sorted(own, key=lambda snapshot: snapshot.status.id))
+    # These add a snapshot that has finished after later ones, and those that the app began with.
+    newest = {volume.metadata.name: found[0] for volume in volumes if (found := lineage.ancestors(state, volume))}
+    if lineage.is_incomplete(state, volumes, newest):
+        rounds, newest = rounds[:-1], {}
+    first = max((at for at, members in enumerate(rounds) if not known.isdisjoint(_identities(members))), default=0)
+    for members in (*rounds[first:], newest):
+        if known.issuperset(_identities(members)):
+            continue
+        if (revision := _author(app, max(members.values(), key=lambda snapshot: snapshot.status.id))) is not None:
+            snapshots = _completed(state, volumes, members)
+            known |= _identities(snapshots)
+            yield _point(app, revision, _parts(snapshots))
+
+
+def _identities(snapshots: _Round) -> set[tuple[str, int]]:
+    return {(snapshot.metadata.name, snapshot.status.id) for snapshot in snapshots.values()}
+
+
+def _rounds(app: App, snapshots: Sequence[VolumeSnapshot]) -> list[_Round]:
+    """Groups the snapshots that were asked for together, of different volumes, while one revision ran."""
+    rounds: list[_Round] = []
+    for snapshot in snapshots:
+        first = next(iter(rounds[-1].values())) if rounds else None
+        is_near = first is not None and abs(snapshot.created_at_ms - first.created_at_ms) < lineage.ROUND_MS
+        if (
+            not (first and is_near and _author(app, first) == _author(app, snapshot))
+            or snapshot.spec.volume in rounds[-1]
+        ):
+            rounds.append({})
+        rounds[-1][snapshot.spec.volume] = snapshot
+    return rounds
+
+
+def _author(app: App, snapshot: VolumeSnapshot) -> AppRevision | None:
+    """Returns the revision that wrote the snapshot's data, or None if the app's history no longer has it. A snapshot
+    of an earlier release does not name it, and one from before the app holds the data that it began with."""
+    if snapshot.created_at_ms >= app.created_at_ms:
+        for author in (author for author in snapshot.status.authors if author.app == app.metadata.name):
+            return next((revision for revision in app.history if revision.number == author.revision), None)
+    earlier = [revision for revision in app.history if revision.created_at_ms < snapshot.created_at_ms]
+    return earlier[-1] if earlier else next((revision for revision in app.history if revision.number == 1), None)
+
+
+def _completed(state: State, volumes: Sequence[PersistentVolume], members: _Round) -> _Round:
+    """Returns the round with the newest earlier snapshot of each other volume that has one."""
+    last_id, found = max(snapshot.status.id for snapshot in members.values()), dict(members)
+    for volume in (volume for volume in volumes if volume.metadata.name not in members):
+        for snapshot in lineage.ancestors(state, volume):
+            if snapshot.status.id < last_id or snapshot.status.trigger is SnapshotTrigger.IMPORT:
+                found[volume.metadata.name] = snapshot
+                break
+    return found
+
+
+def _parts(snapshots: Mapping[str, VolumeSnapshot]) -> tuple[RestorePointVolume, ...]:
+    return tuple(
+        RestorePointVolume(name, snap.metadata.name, snap.status.id, snap.status.started_at_ms, snap.status.size_bytes)
+        for name, snap in sorted(snapshots.items())
+    )
+
+
+def _point(app: App, revision: AppRevision, parts: tuple[RestorePointVolume, ...]) -> RestorePoint:
+    """Returns the point of these snapshots. They alone decide its id, so equal points are one."""
+    namespace, name = app.metadata.namespace, app.metadata.name
+    identity = (namespace, name, app.created_at_ms, [(part.snapshot, part.snapshot_id) for part in parts])
+    digest = hashlib.sha256(repr(identity).encode()).hexdigest()[:ID_CHARS]
+    needed = tuple(member for member in revision.members if member.stored)
+    return RestorePoint(
+        Metadata(f"{name}.{digest}", namespace),
+        id=digest,
+        app=name,
+        app_created_at_ms=app.created_at_ms,
+        created_at_ms=max(part.taken_at_ms for part in parts),
+        app_revision=replace(history.unjudged(revision), members=needed),
+        volumes=parts,
+    )

@@ -35,8 +35,12 @@ def has_data(volume: PersistentVolume) -> bool:
 @remembered
 def by_app(points: Map[Key, RestorePoint]) -> Mapping[AppKey, tuple[RestorePoint, ...]]:
     """Returns the points of each app, oldest first."""
-    ordered = sorted(points.values(), key=lambda point: (point.created_at_ms, point.id))
-    return grouped((point.app_key, point) for point in ordered)
+    return grouped((point.app_key, point) for point in sorted(points.values(), key=_age))
+
+
+def _age(point: RestorePoint) -> tuple[list[int], int, str]:
+    """Orders points by the log indexes of their snapshots, which a clock that goes back does not disturb."""
+    return sorted((part.snapshot_id for part in point.volumes), reverse=True), point.created_at_ms, point.id
 
 
 def points_of(state: State, app: App) -> tuple[RestorePoint, ...]:

@@ -26,6 +26,7 @@ from cloudless.resources.volumesnapshot.model import (
 SNAPSHOTS: Final = Table(kind="volumesnapshot", record=VolumeSnapshot, field="volume_snapshots", since=10)
 REPOSITORIES: Final = Table(kind="volumerepository", record=VolumeRepository, field="volume_repositories", since=10)
 READ_BACK_SCHEMA: Final = 19  # repositories with losses or keepers, and test restores
+UPLOAD_SCHEMA: Final = 20  # snapshots that are taken locally first, and that name their authors
 _NO_REPOSITORY: Final = VolumeRepository()
 
 
@@ -41,10 +42,39 @@ def snapshots_of(state: State, namespace: str, volume: str) -> tuple[VolumeSnaps
     return _by_volume(state.table(VolumeSnapshot)).get((namespace, volume), ())
 
 
+def copies_of(snapshot: VolumeSnapshot) -> list[VolumeSnapshot]:
+    """Returns the snapshot as each of its repositories has it. An unfinished upload counts as a capture there."""
+    status, copies = snapshot.status, [snapshot]
+    if status.local is not None:
+        copies.append(local_copy(snapshot))
+    if (upload := status.upload) is not None and upload.repository:
+        there = replace(status, phase=SnapshotPhase.CAPTURING, repository=upload.repository, parent=upload.parent)
+        copies.append(replace(snapshot, status=replace(there, root="")))
+    return copies
+
+
+def local_copy(snapshot: VolumeSnapshot) -> VolumeSnapshot:
+    """Returns the snapshot as the fabric's object store has it, or unchanged if it is in only one repository."""
+    if (local := snapshot.status.local) is None:
+        return snapshot
+    return replace(snapshot, status=replace(snapshot.status, repository=local.repository, root=local.root))
+
+
+@remembered
+def _awaiting_upload(snapshots: Map[Key, VolumeSnapshot]) -> Mapping[str, tuple[VolumeSnapshot, ...]]:
+    ordered = (snapshot for listed in _by_volume(snapshots).values() for snapshot in listed)
+    return grouped((snapshot.metadata.namespace, snapshot) for snapshot in ordered if snapshot.status.upload)
+
+
+def awaiting_upload(state: State, namespace: str) -> tuple[VolumeSnapshot, ...]:
+    """Returns the namespace's snapshots that are still to be copied to their destination."""
+    return _awaiting_upload(state.table(VolumeSnapshot)).get(namespace, ())
+
+
 @remembered
 def _by_repository(snapshots: Map[Key, VolumeSnapshot]) -> Mapping[str, tuple[VolumeSnapshot, ...]]:
     """Groups the capturing and ready snapshots by the name of their repository."""
-    ordered = (snapshot for listed in _by_volume(snapshots).values() for snapshot in listed)
+    ordered = (copy for listed in _by_volume(snapshots).values() for snapshot in listed for copy in copies_of(snapshot))
     stored = (SnapshotPhase.CAPTURING, SnapshotPhase.READY)
     return grouped((snapshot.status.repository, snapshot) for snapshot in ordered if snapshot.status.phase in stored)
 
@@ -243,6 +273,11 @@ def is_needed(state: State, snapshot: VolumeSnapshot) -> bool:
     """Returns whether a task may read the snapshot, now or later, so that its data must not be pruned."""
     if snapshot.status.phase is not SnapshotPhase.READY:
         return False
-    siblings = stored_in(state, snapshot.status.repository)
-    is_parent = any(sibling.status.parent == snapshot.metadata.name for sibling in siblings)
-    return is_parent or SNAPSHOTS.key(snapshot) in wanted_snapshots(state)
+    return any(is_parent(state, copy) for copy in copies_of(snapshot)) or (
+        SNAPSHOTS.key(snapshot) in wanted_snapshots(state)
+    )
+
+
+def is_parent(state: State, copy: VolumeSnapshot) -> bool:
+    """Returns whether a capture or an upload builds on the snapshot in this repository."""
+    return any(sibling.status.parent == copy.metadata.name for sibling in stored_in(state, copy.status.repository))

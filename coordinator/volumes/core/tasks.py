@@ -1,4 +1,4 @@
-"""Lists the captures, restores, prunes and rounds that a node must run, and the buckets that they let it use."""
+"""Lists the captures, uploads, restores, prunes and rounds of a node, and the buckets that they let it use."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
@@ -14,7 +14,16 @@ from cloudless.coordinator.volumes.core.checks import checks_on
 from cloudless.coordinator.volumes.core.inventory import grouped, takes_snapshots, volumes_on
 from cloudless.coordinator.volumes.core.schedules import policy_of
 from cloudless.coordinator.volumes.core.scrubs import damage_id, is_repaired_from, scrub_task, takes_scrubs
-from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS, is_sealed, snapshots_of, stored_in
+from cloudless.coordinator.volumes.core.snapshots import (
+    REPOSITORIES,
+    SNAPSHOTS,
+    awaiting_upload,
+    is_sealed,
+    local_copy,
+    snapshots_of,
+    stored_in,
+    wanted_snapshots,
+)
 from cloudless.coordinator.volumes.core.table import TABLE
 from cloudless.core.remembered import remembered
 from cloudless.core.replacing import replace
@@ -25,6 +34,7 @@ from cloudless.core.storage.volume_tasks import (
     RestoreTask,
     SendTask,
     SnapshotRef,
+    UploadTask,
     VolumeTask,
 )
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
@@ -55,10 +65,20 @@ def tasks_of(state: State, node_id: str) -> list[BoundTask]:
     found += (BoundTask(task, key) for task, key in scrubs if task is not None)
     for repository in _by_pruner(state.table(VolumeRepository)).get(node_id, ()):
         name = repository.metadata.name
-        prune = PruneTask(repository.horizon, tuple(map(_ref, stored_in(state, name))))
+        prune = PruneTask(repository.horizon, _kept_in(state, repository))
         task_id = f"prune-{name}-{repository.horizon}-{repository.prune_id}"
         found.append(BoundTask(VolumeTask(task_id, name, prune=prune), REPOSITORIES.key(repository)))
+    found += (_upload(state, snapshot) for snapshot in _by_uploader(state.table(VolumeSnapshot)).get(node_id, ()))
     return [*found, *(BoundTask(*check) for check in checks_on(state, node_id))]
+
+
+def _kept_in(state: State, repository: VolumeRepository) -> tuple[SnapshotRef, ...]:
+    """Returns the snapshots whose objects a prune must spare. An upload writes under its snapshot's id, which may be
+    below the horizon, so at a destination every snapshot that awaits one counts as being captured."""
+    kept = {snapshot.status.id: _ref(snapshot) for snapshot in stored_in(state, repository.metadata.name)}
+    for snapshot in awaiting_upload(state, repository.metadata.namespace) if repository.destination else ():
+        kept[snapshot.status.id] = SnapshotRef(snapshot.status.id)
+    return tuple(kept.values())
 
 
 def assigned_tasks(state: State, node_id: str) -> tuple[VolumeTask, ...]:
@@ -78,7 +98,9 @@ def bucket_grants(state: State, node_id: str) -> Mapping[str, bool]:
     grants = {BUCKET_PREFIX + repository.metadata.name: False for repository in leased}
     mends = takes_scrubs(state, state.nodes.get(node_id))
     for task, key in tasks_of(state, node_id):
-        if task.repository and state.table(VolumeRepository)[key[0], task.repository].destination is None:
+        if task.upload is not None:
+            grants.setdefault(BUCKET_PREFIX + task.upload.source, False)
+        elif task.repository and state.table(VolumeRepository)[key[0], task.repository].destination is None:
             name = BUCKET_PREFIX + task.repository
             grants[name] = grants.get(name, False) or not (task.restore or task.scrub or (task.check and not mends))
     return grants
@@ -102,7 +124,11 @@ def tasks_on(state: State, volume: PersistentVolume) -> Iterator[BoundTask]:
         if source is not None and source.status.phase is SnapshotPhase.READY:
             # A move has the intact original, and must fail rather than replace it with less.
             partial = source.status.trigger is not SnapshotTrigger.MOVE and versions.level(state) >= REVISIONS_SCHEMA
+            if source.status.local is not None and source.status.node_id == status.node_id:
+                source, partial = local_copy(source), False  # after any failure, the destination's copy is read
             restore, task_id = RestoreTask(_ref(source), partial), f"restore-{status.uid}-{status.fill.id}"
+            if source.status.upload or source.status.local:  # a task must begin again if its repository changes
+                task_id += f"-{source.status.repository}"
             yield BoundTask(
                 VolumeTask(task_id, source.status.repository, status.uid, restore=restore), (namespace, name)
             )
@@ -140,13 +166,30 @@ def _capture(state: State, volume: PersistentVolume, snapshot: VolumeSnapshot) -
     hook = None if status.trigger is SnapshotTrigger.MOVE else policy.hook  # a move stops the replicas instead
     return CaptureTask(
         snapshot_id=status.id,
-        parent=_ref(parent) if parent else None,
+        parent=_ref_in(parent, status.repository),
         epoch=volume.status.epoch,
         max_pause_ms=policy.max_pause_ms,
         hook=hook and replace(hook, timeout_ms=hook.timeout_ms or HOOK_TIMEOUT_MS),
         stopped=status.stopped,
         ahead=status.trigger is SnapshotTrigger.MOVE and not status.stopped,
+        has_fallback=status.upload is not None,
     )
+
+
+def _upload(state: State, snapshot: VolumeSnapshot) -> BoundTask:
+    """Builds the task with which a node copies a snapshot to its destination."""
+    source, upload = snapshot.status.repository, snapshot.status.upload
+    assert upload is not None
+    parent = state.table(VolumeSnapshot).get((snapshot.metadata.namespace, upload.parent))
+    task = UploadTask(source, _ref(snapshot), _ref_in(parent, upload.repository), _ref_in(parent, source))
+    task_id = f"upload-{upload.repository}-{upload.id}"
+    return BoundTask(VolumeTask(task_id, upload.repository, upload=task), SNAPSHOTS.key(snapshot))
+
+
+def _ref_in(snapshot: VolumeSnapshot | None, repository: str) -> SnapshotRef | None:
+    """Returns the reference to the snapshot in this repository, or None if that does not have it."""
+    copies = (snapshot, local_copy(snapshot)) if snapshot else ()
+    return next((_ref(copy) for copy in copies if copy.status.repository == repository), None)
 
 
 def _ref(snapshot: VolumeSnapshot) -> SnapshotRef:
@@ -162,8 +205,21 @@ def _by_pruner(repositories: Map[Key, VolumeRepository]) -> Mapping[str, tuple[V
 
 
 @remembered
+def _by_uploader(snapshots: Map[Key, VolumeSnapshot]) -> Mapping[str, tuple[VolumeSnapshot, ...]]:
+    uploads = sorted((key, snapshot.status.upload) for key, snapshot in snapshots.items() if snapshot.status.upload)
+    return grouped((upload.node_id, snapshots[key]) for key, upload in uploads if upload.id)
+
+
+@remembered
 def _by_reader(repositories: Map[Key, VolumeRepository]) -> Mapping[str, tuple[VolumeRepository, ...]]:
     return grouped((repository.reader, repository) for repository in repositories.values() if repository.reader)
+
+
+def _filling_from(state: State, snapshot: Key) -> Iterator[str]:
+    """Yields the nodes that fill a volume from the snapshot."""
+    for (namespace, _), volume in state.table(PersistentVolume).items() if snapshot in wanted_snapshots(state) else ():
+        if volume.status.fill is not None and (namespace, volume.status.fill.snapshot) == snapshot:
+            yield volume.status.node_id
 
 
 def nodes_with_new_tasks(before: State, after: State, changes: Iterable[Change]) -> set[str]:
@@ -182,6 +238,8 @@ def nodes_with_new_tasks(before: State, after: State, changes: Iterable[Change])
                 nodes.update((snapshot.status.node_id, repository.pruner if repository else ""))
                 nodes.add(repository.check.node_id if repository and repository.check else "")
                 nodes.add(volume.status.transfer.to_node if volume and volume.status.transfer else "")
+                if snapshot.status.upload is not None:
+                    nodes.update((snapshot.status.upload.node_id, *_filling_from(state, key)))
             elif change.kind == TABLE.kind and (volume := state.table(PersistentVolume).get(key)):
                 owner = standbys.owner_of(state, volume) if volume.status.sync else None
                 nodes.update(copy.status.node_id for copy in (owner, *standbys.synced_copies(state, key)) if copy)

@@ -25,6 +25,7 @@ from cloudless.coordinator.volumes.core.snapshots import (
     REPOSITORIES,
     SNAPSHOTS,
     capture_obstacle,
+    copies_of,
     history_of,
     is_needed,
     is_sealed,
@@ -41,10 +42,12 @@ from cloudless.core.storage.volume_tasks import RepositoryKeeper
 from cloudless.errors import FailedPrecondition, NotFound, ResourceExhausted
 from cloudless.resources.snapshotschedule.model import DEFAULT, TAKEN_BY, is_default
 from cloudless.resources.volume.model import PersistentVolume
+from cloudless.resources.volume.policy import SnapshotDestination
 from cloudless.resources.volume.thin import full_size
 from cloudless.resources.volumesnapshot.model import (
     SnapshotPhase,
     SnapshotTrigger,
+    SnapshotUpload,
     VolumeRepository,
     VolumeSnapshot,
     VolumeSnapshotSpec,
@@ -96,7 +99,8 @@ def delete_snapshot(t: Transition, command: c.DeleteVolumeSnapshot) -> ApplyResu
         emit(t, snapshot, "snapshots_gave_way", command.notice, Severity.WARNING)
     if not is_needed(t.state, snapshot):
         t.remove(SNAPSHOTS, SNAPSHOTS.key(snapshot))
-        _release_data(t, snapshot)
+        for copy in copies_of(snapshot):
+            release_data(t, copy)
     elif snapshot.deleting:
         return t.accepted("unchanged", revision=snapshot.revision)
     else:
@@ -147,7 +151,8 @@ def begin_snapshot(t: Transition, command: c.BeginVolumeSnapshot) -> ApplyResult
         return t.accepted("unchanged")
     if capture_obstacle(t.state, command.namespace, snapshot.spec.volume):
         return t.accepted("unchanged", revision=snapshot.revision)
-    begin(t, snapshot, t.state.table(PersistentVolume)[command.namespace, snapshot.spec.volume])
+    volume = t.state.table(PersistentVolume)[command.namespace, snapshot.spec.volume]
+    begin(t, snapshot, volume, local_first=command.local_first)
     return t.accepted("updated")
 
 
@@ -169,19 +174,19 @@ def pending(
     return VolumeSnapshot(metadata, VolumeSnapshotSpec(volume), 0, t.now_ms, updated_at_ms, status)
 
 
-def begin(t: Transition, snapshot: VolumeSnapshot, volume: PersistentVolume) -> None:
-    """Stores the snapshot as being captured by the volume's node."""
-    repository = _repository(t, volume, is_local=keepers.begins_locally(t.state, volume, snapshot))
-    t.put(REPOSITORIES, replace(repository, writer=volume.status.node_id))
-    ready = [
-        other for other in stored_in(t.state, repository.metadata.name) if other.status.phase is SnapshotPhase.READY
-    ]
+def begin(t: Transition, snapshot: VolumeSnapshot, volume: PersistentVolume, *, local_first: bool = False) -> None:
+    """Stores the snapshot as being captured by the volume's node. With `local_first`, it goes into the fabric's object
+    store, and is copied to its destination afterwards."""
+    destination = None if local_first else policy_of(t.state, volume).destination
+    is_local = keepers.is_alone(t.state, volume) if local_first else keepers.begins_locally(t.state, volume, snapshot)
+    repository, parent = open_repository(t, volume, destination, is_local=is_local)
     status = replace(
         snapshot.status,
         phase=SnapshotPhase.CAPTURING,
         id=t.index,
-        repository=repository.metadata.name,
-        parent=ready[-1].metadata.name if ready else "",
+        repository=repository,
+        parent=parent,
+        upload=SnapshotUpload() if local_first else None,
         node_id=volume.status.node_id,
         volume_uid=volume.status.uid,
         history=history_of(volume),
@@ -199,8 +204,8 @@ def fail(t: Transition, snapshot: VolumeSnapshot, message: str, *, reason: str =
     )
     if versions.level(t.state) >= REVISIONS_SCHEMA:
         status = replace(status, reason=reason)
-    t.put(SNAPSHOTS, replace(snapshot, status=status))
-    _release_data(t, snapshot)
+    t.put(SNAPSHOTS, replace(snapshot, status=replace(status, upload=None)))
+    release_data(t, snapshot)
     if not (is_default(snapshot) and status.retries):
         emit(t, snapshot, "snapshot_failed", f"snapshot {snapshot.metadata.name} failed: {message}", Severity.WARNING)
 
@@ -225,13 +230,25 @@ def free_name(taken: Container[Key], volume: Key, suffix: str) -> Metadata:
     return Metadata(next(name for name in names if (namespace, name) not in taken), namespace)
 
 
-def _repository(t: Transition, volume: PersistentVolume, *, is_local: bool) -> VolumeRepository:
-    """Returns the repository of earlier snapshots at the volume's current destination; a new one if there is none to
-    use."""
+def open_repository(
+    t: Transition, volume: PersistentVolume, destination: SnapshotDestination | None, *, is_local: bool = False
+) -> tuple[str, str]:
+    """Stores the repository into which the volume's node writes next. Returns its name, and that of the snapshot to
+    build on, which is empty if there is none."""
+    repository = _repository(t, volume, destination, is_local=is_local)
+    t.put(REPOSITORIES, replace(repository, writer=volume.status.node_id))
+    stored = stored_in(t.state, repository.metadata.name)
+    ready = [snapshot.metadata.name for snapshot in stored if snapshot.status.phase is SnapshotPhase.READY]
+    return repository.metadata.name, ready[-1] if ready else ""
+
+
+def _repository(
+    t: Transition, volume: PersistentVolume, destination: SnapshotDestination | None, *, is_local: bool
+) -> VolumeRepository:
+    """Returns the repository of the volume's earlier snapshots at this destination, or else a new one."""
     namespace, name = table.TABLE.key(volume)
-    destination = policy_of(t.state, volume).destination
     seals = destination is not None and versions.level(t.state) >= table.RESTORE_SCHEMA
-    for earlier in reversed(own_snapshots(t.state, volume)):
+    for earlier in (copy for snapshot in reversed(own_snapshots(t.state, volume)) for copy in copies_of(snapshot)):
         repository = t.state.table(VolumeRepository).get((namespace, earlier.status.repository))
         if repository is None or is_damaged(repository) or (seals and is_sealed(repository, t.index)):
             continue
@@ -245,7 +262,7 @@ def _repository(t: Transition, volume: PersistentVolume, *, is_local: bool) -> V
     return VolumeRepository(metadata, destination, known_at=t.index if seals else 0, keepers=own)
 
 
-def _release_data(t: Transition, snapshot: VolumeSnapshot) -> None:
+def release_data(t: Transition, snapshot: VolumeSnapshot) -> None:
     """Lets the next prune delete the snapshot's data, or forgets an imported repository."""
     repository = t.state.table(VolumeRepository).get((snapshot.metadata.namespace, snapshot.status.repository))
     if repository is not None and repository.imported_from:  # its data belongs to the fabric that wrote it

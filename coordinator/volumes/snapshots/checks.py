@@ -48,7 +48,8 @@ def plan_check(state: State, volume: PersistentVolume, deadlines: Deadlines) -> 
     if not policy_of(state, volume).schedule:
         return
     latest = latest_snapshot(state, volume)
-    if latest is None or checker_of(state, latest) != volume:
+    # The copy at the destination is the one to check.
+    if latest is None or latest.status.upload is not None or checker_of(state, latest) != volume:
         return
     repository = state.table(VolumeRepository)[volume.metadata.namespace, latest.status.repository]
     if is_damaged(repository):

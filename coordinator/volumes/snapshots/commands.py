@@ -41,6 +41,24 @@ class ScheduleVolumeSnapshot(Command):
 class BeginVolumeSnapshot(Command):
     namespace: str = ""
     name: str = ""
+    local_first: Annotated[bool, Since(20)] = False  # it is copied to its destination afterwards
+
+
+class UploadStep(StrEnum):
+    BEGIN = "Begin"  # gives the volume's node the task
+    FAIL = "Fail"  # ends the running attempt
+    CANCEL = "Cancel"  # the snapshot has no destination any more, and stays in the fabric
+    RELEASE = "Release"  # deletes it from the fabric's object store, because its destination has it
+
+
+@quick_frozen
+class AdvanceSnapshotUpload(Command):
+    """Takes a step in copying a snapshot to its destination. Changes nothing if the step no longer applies."""
+
+    namespace: str = ""
+    name: str = ""
+    step: UploadStep | None = None
+    message: str = ""  # for FAIL
 
 
 @quick_frozen

@@ -74,7 +74,8 @@ def dirty_subjects(changes: Iterable[Change], state: State) -> list[Subject]:
         elif change.kind == SNAPSHOTS.kind and (snapshot := state.table(VolumeSnapshot).get(key)) is not None:
             found.update(_of_volume(state, (key[0], snapshot.spec.volume)))
         elif change.kind == SNAPSHOTS.kind:  # deleted, and the change does not name its volume
-            waiting = (other for other in state.table(VolumeSnapshot).values() if not other.status.id)
+            others = state.table(VolumeSnapshot).values()
+            waiting = (other for other in others if not other.status.id or other.status.upload)
             found.update((_SNAPSHOTS, other.metadata.namespace, other.spec.volume) for other in waiting)
         elif change.kind == REPOSITORIES.kind:
             found.add((_REPOSITORY, *key))

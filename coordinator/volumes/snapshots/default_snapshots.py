@@ -35,23 +35,27 @@ def obstacle(state: State, volume: PersistentVolume) -> str:
     The standby shows that the data may leave its node. Any holder can get chunks, so all must be permitted. Local
     snapshots need neither, because only their keepers get them.
     """
-    is_local = keepers.is_alone(state, volume)
-    if not is_local and latest_standby(state, volume) is None:
+    if not keepers.is_alone(state, volume) and latest_standby(state, volume) is None:
         return keepers.own_obstacle(state, volume) or AWAITS_STANDBY
     if len(state.table(VolumeSnapshot)) >= SNAPSHOTS_MAX // 2:
         return f"the fabric has half of its limit of {SNAPSHOTS_MAX} snapshots"
-    namespace, members = volume.metadata.namespace, _members(state, volume)
-    if why := "" if is_local else _spreading_obstacle(state, volume, members):
-        return why
-    if sum(holder.takes_chunks or holder.refusing == STARTING for holder in members) < write_quorum(_COPIES, members):
-        return "too few holders of the object store take new data"
     volumes = state.table(PersistentVolume)
     first = {*_first_captures(state.table(VolumeSnapshot))} & set(volumes)
     if latest_snapshot(state, volume) is None:
-        first.add((namespace, volume.metadata.name))
-    more_bytes = sum(volumes[key].status.used_bytes for key in first)
-    has_room = _has_room(state, volume, keepers.TAKING, more_bytes=more_bytes)
-    return "" if has_room else "the object store has too little free space"
+        first.add((volume.metadata.namespace, volume.metadata.name))
+    return store_obstacle(
+        state, volume, keepers.TAKING, more_bytes=sum(volumes[key].status.used_bytes for key in first)
+    )
+
+
+def store_obstacle(state: State, volume: PersistentVolume, limit: keepers.Limit, *, more_bytes: int) -> str:
+    """Returns why the object store cannot or may not take so many more bytes of the volume, or ""."""
+    members = _members(state, volume)
+    if why := "" if keepers.is_alone(state, volume) else _spreading_obstacle(state, volume, members):
+        return why
+    if sum(holder.takes_chunks or holder.refusing == STARTING for holder in members) < write_quorum(_COPIES, members):
+        return "too few holders of the object store take new data"
+    return "" if has_room(state, volume, limit, more_bytes=more_bytes) else "the object store has too little free space"
 
 
 def _spreading_obstacle(state: State, volume: PersistentVolume, members: Sequence[Holder]) -> str:
@@ -90,9 +94,9 @@ def unwanted(state: State, key: Key, deadlines: Deadlines) -> Iterator[tuple[Vol
     deadlines.passed(deadlines.now_ms + RECHECK_MS)
     if not policy_of(state, volume).schedule:
         doomed, why = own, "default protection no longer covers it"
-    elif not _has_room(state, volume, keepers.KEEPING_ONE):
+    elif not has_room(state, volume, keepers.KEEPING_ONE):
         doomed, why = own, _NO_SPACE
-    elif not _has_room(state, volume, keepers.KEEPING_ALL):
+    elif not has_room(state, volume, keepers.KEEPING_ALL):
         ready = [snapshot for snapshot in own if snapshot.status.phase is SnapshotPhase.READY]
         doomed, why = (
             [snapshot for snapshot in ready[:-1] if snapshot not in keepers.newest_held(state, ready)],
@@ -100,10 +104,8 @@ def unwanted(state: State, key: Key, deadlines: Deadlines) -> Iterator[tuple[Vol
         )
     elif not is_default_local(state, volume):  # another schedule has taken over
         latest, oldest_ms = latest_snapshot(state, volume), deadlines.now_ms - DEFAULT_DAYS * _DAY_MS
-        doomed, why = (
-            [snapshot for snapshot in own if snapshot != latest and snapshot.status.started_at_ms < oldest_ms],
-            "",
-        )
+        earlier = (snapshot for snapshot in own if snapshot != latest and snapshot.status.upload is None)
+        doomed, why = [snapshot for snapshot in earlier if snapshot.status.started_at_ms < oldest_ms], ""
     else:
         return
     notice = why and f"{len(doomed)} of its default snapshots are deleted: {why}"
@@ -139,7 +141,7 @@ def _members(state: State, volume: PersistentVolume) -> list[Holder]:
     return [holder for holder in members if holder.node_id == volume.status.node_id or not is_local]
 
 
-def _has_room(state: State, volume: PersistentVolume, limit: keepers.Limit, *, more_bytes: int = 0) -> bool:
+def has_room(state: State, volume: PersistentVolume, limit: keepers.Limit, *, more_bytes: int = 0) -> bool:
     """Returns whether enough holders for all copies stay below the limit."""
     members = _members(state, volume)
     return sum(keepers.has_room(state, holder, limit, more_bytes) for holder in members) >= min(_COPIES, len(members))

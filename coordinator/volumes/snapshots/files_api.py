@@ -19,7 +19,7 @@ from cloudless.coordinator.rpc.call import note_for_audit
 from cloudless.coordinator.rpc.method import READ, Audit, Method, Servicer
 from cloudless.coordinator.rpc.services.channels import frames
 from cloudless.coordinator.sessions.channels import Channel
-from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, ready_snapshot
+from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, local_copy, ready_snapshot
 from cloudless.coordinator.volumes.snapshots import key_holders, task_api
 from cloudless.coordinator.volumes.snapshots.leases import LEASE_MS, LeaseVolumeRepository
 from cloudless.core.model import NodeState
@@ -97,11 +97,27 @@ class SnapshotFiles(BaseHandlers):
     async def _read(
         self, request: pb.ListSnapshotFilesRequest | pb.ReadSnapshotPathRequest, asked: pb.SnapshotFilesOpen
     ) -> AsyncGenerator[bytes]:
-        """Streams a node's answer about a snapshot's files, and renews the repository's lease meanwhile."""
+        """Streams a node's answer about a snapshot's files. The fabric's own copy is tried first, if it has one."""
         if len(request.path.encode()) > PATH_BYTES_MAX or "\0" in request.path:
             raise InvalidArgument(f"a path may have {PATH_BYTES_MAX} bytes, and no NUL", reason="BadPath")
-        backend, namespace, name = self._backend, namespace_or_default(request.namespace), request.name[:254]
-        snapshot = ready_snapshot(backend.state, namespace, name)
+        state = self._backend.state
+        snapshot, has_sent = ready_snapshot(state, namespace_or_default(request.namespace), request.name[:254]), False
+        is_near = snapshot.status.local is not None and state.is_ready(snapshot.status.node_id)
+        for copy in (local_copy(snapshot), snapshot) if is_near else (snapshot,):
+            try:
+                async with aclosing(self._read_copy(copy, asked)) as pieces:
+                    async for data in pieces:
+                        has_sent = True
+                        yield data
+            except CloudlessError:
+                if has_sent or copy is snapshot:
+                    raise
+            else:
+                return
+
+    async def _read_copy(self, snapshot: VolumeSnapshot, asked: pb.SnapshotFilesOpen) -> AsyncGenerator[bytes]:
+        """Streams a node's answer from one repository, and renews the lease on that meanwhile."""
+        backend, namespace, name = self._backend, snapshot.metadata.namespace, snapshot.metadata.name
         node_id, key = reader_of(backend.state, snapshot), (namespace, snapshot.status.repository)
         repository = backend.state.table(VolumeRepository)[key]
         asked.repository.CopyFrom(await task_api.opened(backend, repository, node_id))

@@ -17,7 +17,7 @@ from cloudless.coordinator.volumes.core.snapshots import (
     snapshots_of,
     stored_in,
 )
-from cloudless.coordinator.volumes.snapshots import captures
+from cloudless.coordinator.volumes.snapshots import captures, uploads
 from cloudless.coordinator.volumes.snapshots.commands import ScheduleVolumeSnapshot
 from cloudless.core.model import Severity
 from cloudless.core.quick import quick_frozen
@@ -29,6 +29,7 @@ from cloudless.resources.volumesnapshot.model import (
     SnapshotPhase,
     SnapshotTrigger,
     VolumeRepository,
+    VolumeSnapshot,
 )
 from cloudless.wording import listed
 
@@ -63,7 +64,10 @@ def record_read_back(t: Transition, command: RecordReadBack) -> ApplyResult:
         for running in (
             snapshot for snapshot in stored if snapshot.status.parent in names
         ):  # it may count on the lost packs
-            if running.status.trigger is SnapshotTrigger.SCHEDULE:
+            if running.status.upload is not None:
+                record = t.state.table(VolumeSnapshot)[SNAPSHOTS.key(running)]
+                uploads.fail(t, record, "its bucket lost data meanwhile")
+            elif running.status.trigger is SnapshotTrigger.SCHEDULE:
                 t.remove(SNAPSHOTS, SNAPSHOTS.key(running))
             else:
                 captures.fail(t, running, "its bucket lost data meanwhile; take it again")

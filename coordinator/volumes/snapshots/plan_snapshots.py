@@ -1,6 +1,6 @@
 """Decides the next entries for the snapshots of one volume name, and for one repository."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final
 
 from cloudless.aio.backoff import exponential_delay
@@ -32,6 +32,7 @@ from cloudless.coordinator.volumes.snapshots.captures import failed_schedule
 from cloudless.coordinator.volumes.snapshots.checks import plan_check
 from cloudless.coordinator.volumes.snapshots.leases import plan_lease
 from cloudless.coordinator.volumes.snapshots.losses import lacks_root
+from cloudless.coordinator.volumes.snapshots.plan_uploads import is_local_first, plan_uploads
 from cloudless.coordinator.volumes.snapshots.scrubs import plan_scrub
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import AHEAD_MS, Deadlines
 from cloudless.core.model import NodeState
@@ -42,7 +43,14 @@ from cloudless.resources.snapshotschedule.model import TAKEN_BY
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.policy import KEEP, SnapshotPolicy
 from cloudless.resources.volume.transfer import TaskProgress
-from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrigger, VolumeRepository, VolumeSnapshot
+from cloudless.resources.volumesnapshot.model import (
+    BACKUP_NOW,
+    BACKUP_NOW_KEPT,
+    SnapshotPhase,
+    SnapshotTrigger,
+    VolumeRepository,
+    VolumeSnapshot,
+)
 
 STALL_MS: Final = 600_000  # without progress, after which a task fails
 _RETRY_MS: Final = 60_000
@@ -74,8 +82,9 @@ def plan_snapshots(state: State, key: Key, deadlines: Deadlines) -> Iterator[Com
     if running is not None and (why := _capture_failure(state, running, volume, deadlines)):
         yield c.FailVolumeSnapshot(key[0], running.metadata.name, running.status.id, why)
     waiting = [snapshot for snapshot in snapshots if snapshot.status.phase is SnapshotPhase.PENDING]
-    if waiting and not capture_obstacle(state, *key):
-        yield c.BeginVolumeSnapshot(key[0], waiting[0].metadata.name)
+    if volume is not None and waiting and not capture_obstacle(state, *key):
+        yield c.BeginVolumeSnapshot(key[0], waiting[0].metadata.name, is_local_first(state, volume, waiting[0]))
+    yield from plan_uploads(state, key, deadlines)
     if volume is None or volume.deleting:
         return
     if not any(snapshot.status.trigger is SnapshotTrigger.SCHEDULE for snapshot in waiting):
@@ -164,18 +173,39 @@ def _latest_repository(state: State, volume: PersistentVolume) -> Key:
 def _expired(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Iterator[VolumeSnapshot]:
     """Yields the snapshots that retention deletes. It covers only those of the present schedule, because a volume may
     come to follow a shorter one without any edit of it. One that a failover needs stays."""
-    policy, followed = policy_of(state, volume), followed_by(state, volume)
+    policy, followed, own = policy_of(state, volume), followed_by(state, volume), own_snapshots(state, volume)
+    asked = [snapshot for snapshot in own if BACKUP_NOW in snapshot.metadata.labels]
+    yield from _thinned(asked, lambda ready: ready[:-BACKUP_NOW_KEPT])
     if not policy.schedule:
         return
     scheduled = [
         snapshot
-        for snapshot in own_snapshots(state, volume)
+        for snapshot in own
         if snapshot.status.trigger is SnapshotTrigger.SCHEDULE
         if snapshot.metadata.labels.get(TAKEN_BY) == (followed.metadata.name if followed else None)
     ]
-    ended = [snapshot for snapshot in scheduled if snapshot.status.phase is not SnapshotPhase.CAPTURING]
+    yield from _thinned(scheduled, lambda ready: _beyond_policy(state, volume, ready, deadlines))
+
+
+def _thinned(
+    series: Sequence[VolumeSnapshot], surplus: Callable[[list[VolumeSnapshot]], Iterable[VolumeSnapshot]]
+) -> Iterator[VolumeSnapshot]:
+    """Yields the failed snapshots of a series except its last, and the `surplus` of the ready ones. One that is only
+    in the fabric so far displaces none at the destination, and one whose upload runs may finish."""
+    ended = [snapshot for snapshot in series if snapshot.status.phase is not SnapshotPhase.CAPTURING]
     yield from (snapshot for snapshot in ended[:-1] if snapshot.status.phase is SnapshotPhase.FAILED)
     ready = [snapshot for snapshot in ended if snapshot.status.phase is SnapshotPhase.READY and not snapshot.deleting]
+    settled = [snapshot for snapshot in ready if snapshot.status.upload is None]
+    yield from surplus(settled)
+    if len(settled) < len(ready):
+        yield from (snapshot for snapshot in surplus(ready) if snapshot.status.upload and not snapshot.status.upload.id)
+
+
+def _beyond_policy(
+    state: State, volume: PersistentVolume, ready: Sequence[VolumeSnapshot], deadlines: Deadlines
+) -> Iterator[VolumeSnapshot]:
+    """Yields those of the volume's scheduled snapshots that its policy does not keep."""
+    policy = policy_of(state, volume)
     latest, daily = latest_snapshot(state, volume), default_snapshots.daily(state, volume, ready)
     for newer, snapshot in enumerate(reversed(ready)):
         taken_at_ms = deadlines.since(snapshot.status.started_at_ms, unknown_ms=deadlines.now_ms)

@@ -17,6 +17,7 @@ from cloudless.coordinator.volumes.core.scrubs import damage_id, is_repaired_fro
 from cloudless.coordinator.volumes.core.snapshots import (
     REPOSITORIES,
     SNAPSHOTS,
+    UPLOAD_SCHEMA,
     is_usable,
     origin_of,
     snapshots_of,
@@ -24,8 +25,9 @@ from cloudless.coordinator.volumes.core.snapshots import (
 )
 from cloudless.coordinator.volumes.core.standbys import round_of, sync_of
 from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask, tasks_of
-from cloudless.coordinator.volumes.snapshots import captures, checks, rounds, scrubs
+from cloudless.coordinator.volumes.snapshots import captures, checks, rounds, scrubs, uploads
 from cloudless.coordinator.volumes.snapshots import commands as c
+from cloudless.coordinator.volumes.snapshots.authors import authors_of
 from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
 from cloudless.core.storage.volume_damage import COPY_DAMAGED, DAMAGE_CHANGED
@@ -62,7 +64,8 @@ def assigned_task(state: State, node_id: str, task_id: str) -> BoundTask:
 def check_status(assigned: BoundTask, status: VolumeTaskStatus) -> None:
     """Raises InvalidArgument (BadTaskStatus) unless the reported status is valid for the task."""
     amounts = (status.done_bytes, status.total_bytes, status.transferred_bytes, status.size_bytes, status.files)
-    rootless = assigned.task.capture and status.state is VolumeTaskState.DONE and not _ROOT.fullmatch(status.root)
+    writes = assigned.task.capture or assigned.task.upload
+    rootless = writes and status.state is VolumeTaskState.DONE and not _ROOT.fullmatch(status.root)
     if (
         status.state is None
         or rootless
@@ -104,6 +107,8 @@ def record_task(t: Transition, command: c.RecordVolumeTask) -> ApplyResult:
         _record_round(t, assigned, status, node_id=command.node_id)
     elif assigned.task.prune is not None:
         _record_prune(t, t.state.table(VolumeRepository)[assigned.key], status)
+    elif assigned.task.upload is not None:
+        uploads.record_upload(t, t.state.table(VolumeSnapshot)[assigned.key], status, _cause(status))
     elif assigned.task.check is not None:
         checks.record_check(t, t.state.table(VolumeRepository)[assigned.key], status, _cause(status))
     elif not is_fenced(assigned.task.capture, status):
@@ -115,7 +120,8 @@ def _record_capture(t: Transition, assigned: BoundTask, status: VolumeTaskStatus
     """Applies a capture's report to its snapshot: progress, failure, or ready unless over quota."""
     snapshot = t.state.table(VolumeSnapshot)[assigned.key]
     if status.state is VolumeTaskState.FAILED:
-        captures.fail(t, snapshot, _cause(status), reason=status.reason[:LABEL_MAX])
+        if not uploads.fall_back(t, snapshot, reason=status.reason):
+            captures.fail(t, snapshot, _cause(status), reason=status.reason[:LABEL_MAX])
     elif status.state is VolumeTaskState.RUNNING:
         snapshot = replace(snapshot, status=replace(snapshot.status, progress=_progress(t, assigned, status)))
         t.rewrite(SNAPSHOTS, t.state.table(VolumeSnapshot).set(assigned.key, snapshot))
@@ -133,6 +139,7 @@ def _record_capture(t: Transition, assigned: BoundTask, status: VolumeTaskStatus
             transferred_bytes=status.transferred_bytes,
             pause_ms=status.pause_ms,
             progress=None,
+            authors=authors_of(t.state, volume) if versions.level(t.state) >= UPLOAD_SCHEMA else (),
         )
         if is_external(volume.spec):  # it has no size, and its message names the files that it lacks
             needed_bytes = size_for(0, status.size_bytes + (status.files + 1) * _FILE_BYTES)
@@ -141,7 +148,9 @@ def _record_capture(t: Transition, assigned: BoundTask, status: VolumeTaskStatus
                 table.emit(t, volume, "problem", f"snapshot {snapshot.metadata.name}: {done.message}", Severity.WARNING)
         more_bytes = snapshot_bytes(t.state, replace(snapshot, status=done))
         if why := snapshot_excess(t.state, assigned.key[0], more_bytes=more_bytes):
-            captures.fail(t, snapshot, f"it {why}; delete older snapshots, or ask an administrator to raise the quota")
+            if not uploads.fall_back(t, snapshot):
+                remedy = "delete older snapshots, or ask an administrator to raise the quota"
+                captures.fail(t, snapshot, f"it {why}; {remedy}")
             return
         t.put(SNAPSHOTS, replace(snapshot, status=done))
         if (repository := t.state.table(VolumeRepository)[assigned.key[0], assigned.task.repository]).failures:
@@ -160,6 +169,10 @@ def _record_restore(t: Transition, assigned: BoundTask, status: VolumeTaskStatus
         fill = replace(fill, progress=_progress(t, assigned, status))
         captures.note_volume(t, replace(volume, status=replace(volume.status, fill=fill)))
         return
+    source = t.state.table(VolumeSnapshot)[assigned.key[0], fill.snapshot]
+    has_other_copy = assigned.task.repository != source.status.repository
+    if status.state is VolumeTaskState.FAILED and has_other_copy and uploads.release_local(t, source):
+        return  # its next task reads the copy at the destination
     if status.state is VolumeTaskState.FAILED:
         fill = replace(fill, failure=_cause(status) + _older(t.state, (assigned.key[0], fill.snapshot), status))
         if is_clone:

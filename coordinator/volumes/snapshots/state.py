@@ -3,8 +3,18 @@
 from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType
-from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS
-from cloudless.coordinator.volumes.snapshots import captures, checks, keepers, leases, losses, results, rounds, scrubs
+from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS, UPLOAD_SCHEMA
+from cloudless.coordinator.volumes.snapshots import (
+    captures,
+    checks,
+    keepers,
+    leases,
+    losses,
+    results,
+    rounds,
+    scrubs,
+    uploads,
+)
 from cloudless.coordinator.volumes.snapshots import commands as c
 from cloudless.coordinator.volumes.snapshots.copies import transfers
 from cloudless.coordinator.volumes.snapshots.external import imports, passwords
@@ -19,6 +29,7 @@ COMMANDS: Final = (
     CommandType(c.BeginVolumeSnapshot, captures.begin_snapshot, since=16),
     CommandType(c.FailVolumeSnapshot, captures.fail_snapshot, since=16),
     CommandType(c.RecordVolumeTask, results.record_task, since=16),
+    CommandType(c.AdvanceSnapshotUpload, uploads.advance_upload, since=UPLOAD_SCHEMA),
     CommandType(checks.BeginSnapshotCheck, checks.begin_check, since=17),
     CommandType(leases.LeaseVolumeRepository, leases.lease_repository, since=18),
     CommandType(passwords.RecordRepositoryPassword, passwords.record_password, since=18),

@@ -57,8 +57,8 @@ def report_entry(state: State, node_id: str, status: VolumeTaskStatus, *, now_ms
     )
     if status.state is VolumeTaskState.RUNNING:
         scrub = assigned.task.scrub
-        if assigned.task.prune or assigned.task.check or (scrub and not scrub.urgent):  # their records have no progress
-            return None
+        if assigned.task.prune or assigned.task.check or assigned.task.upload or (scrub and not scrub.urgent):
+            return None  # their records have no progress
         last = results.progress_of(state, assigned)
         if last and 0 <= now_ms - last.reported_at_ms < PROGRESS_INTERVAL_MS:
             return None
@@ -79,6 +79,8 @@ class VolumeTasks:
         state = self._backend.state
         assigned = results.assigned_task(state, current().caller.name, request.task_id)
         namespace, name = assigned.key[0], assigned.task.repository
+        if assigned.task.upload is not None and request.source:
+            name = assigned.task.upload.source
         if not name:
             raise FailedPrecondition("a copy from node to node uses no repository", reason="NoRepository")
         note_for_audit(detail=f"{_verb(assigned)} of {namespace}/{assigned.key[1]}")
@@ -147,8 +149,8 @@ async def opened(backend: Backend, repository: VolumeRepository, node_id: str) -
 
 
 def _about(state: State, assigned: BoundTask) -> str:
-    """Returns the JSON description that a capture stores with its snapshot; empty for other tasks."""
-    if assigned.task.capture is None:
+    """Returns the JSON description that a capture or an upload stores with its snapshot; empty for other tasks."""
+    if assigned.task.capture is None and assigned.task.upload is None:
         return ""
     snapshot = state.table(VolumeSnapshot)[assigned.key]
     about = About(
@@ -158,7 +160,9 @@ def _about(state: State, assigned: BoundTask) -> str:
         source_created_at_ms=snapshot.status.volume_created_at_ms,
         name=snapshot.metadata.name,
         taken_at_ms=snapshot.status.started_at_ms,
-        partial=assigned.task.capture.ahead,
+        size_bytes=snapshot.status.size_bytes,
+        files=snapshot.status.files,
+        partial=assigned.task.capture is not None and assigned.task.capture.ahead,
         volume_size_bytes=snapshot.status.volume_size_bytes,
     )
     return msgspec.json.encode(about).decode()

@@ -20,6 +20,7 @@ from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.resources.app.restore_point import IN_FABRIC, OFFSITE
 
 _CHECK_MS: Final = 600_000  # the coordinator has each snapshot read, and waits for the nodes' reports
+_ROUND_MS: Final = 60_000
 _STORED: Final = {OFFSITE: "off-site", IN_FABRIC: "in the fabric"}
 _HEADINGS: Final = ("ID", "TAKEN", "AGE", "REVISION", "VOLUMES", "SIZE", "STORED", "TESTED")
 
@@ -28,8 +29,9 @@ _HEADINGS: Final = ("ID", "TAKEN", "AGE", "REVISION", "VOLUMES", "SIZE", "STORED
 def restore_points(app: App, *, name: Name, format: options.DataOutput = "table") -> None:
     """List the points in time to which an app can return, oldest first.
 
-    A restore point is a revision of the app, with a snapshot of each of its volumes. The app gets one after each round
-    of snapshots and each change. TESTED is when its snapshots last passed a test restore.
+    A restore point is a snapshot of each of the app's volumes, with the revision that wrote their data. The app gets
+    one after each round of snapshots, such as that before a new image or a restore. TAKEN is the time of its data, and
+    a volume whose snapshot is older shows its own age. TESTED is when its snapshots last passed a test restore.
 
     \b
     cloudlessctl app restore-points shop
@@ -42,7 +44,7 @@ def restore_points(app: App, *, name: Name, format: options.DataOutput = "table"
             instant(point.created_at_ms),
             age(point.created_at_ms, now_ms),
             str(point.app_revision.number),
-            ",".join(part.name for part in point.volumes),
+            ",".join(_volume(part, point, now_ms) for part in point.volumes),
             rough_bytes(sum(part.size_bytes for part in point.volumes)),
             "damaged" if point.status.problem else _STORED.get(point.status.stored, "partly off-site"),
             age(point.status.tested_at_ms, now_ms),
@@ -54,6 +56,12 @@ def restore_points(app: App, *, name: Name, format: options.DataOutput = "table"
         app.note(f"note: app/{name} gets a point with its first snapshot; see `cloudlessctl backup status`")
     elif uncovered := points[-1].status.uncovered:
         app.note(safe(f"warning: the newest point does not restore {', '.join(uncovered)}"))
+
+
+def _volume(part: pb.RestorePointVolume, point: pb.RestorePoint, now_ms: int) -> str:
+    """Returns the name of a point's volume, with the age of its snapshot if that is from before the point's round."""
+    is_older = point.created_at_ms - part.taken_at_ms > _ROUND_MS
+    return f"{part.name}({age(part.taken_at_ms, now_ms)})" if is_older else str(part.name)
 
 
 @command("restore")
@@ -77,9 +85,9 @@ def restore(
 ) -> None:
     """Return an app and its data to a restore point.
 
-    The app stops, its present data is kept as snapshots, and it starts again with the revision and the data of that
-    point. Without --yes, the command only says which point it would use. The fabric runs the restore, so it continues
-    if this command ends. For an app that was deleted, or is on another fabric, use `backup restore-data`.
+    The app stops, its present data is kept as a new point, and it starts again with the revision and the data of the
+    chosen one. Without --yes, the command only says which point it would use. The fabric runs the restore, so it
+    continues if this command ends. For an app that was deleted, or is on another fabric, use `backup restore-data`.
 
     \b
     cloudlessctl app restore shop --at "yesterday 18:00"
@@ -114,9 +122,7 @@ def restore(
         formats.print_result(app, format, formats.plain(answer), f"app/{name} would return to {chosen.id} (dry run)")
         return
     if not yes:
-        what = (
-            f"nothing was changed: app/{name} would stop for the restore, and its later writes remain only in snapshots"
-        )
+        what = f"nothing was changed: app/{name} would stop for the restore, and only a new point keeps later writes"
         raise usage(what, "add --yes to confirm")
     request.id, request.dry_run = chosen.id, False
     app.note("checking that the point can be read, and that the present data can be kept")

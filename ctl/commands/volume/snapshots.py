@@ -50,15 +50,16 @@ def snapshot(
 
     It holds the files as they would be after a power cut, and stores only what has changed since the last snapshot.
     It is kept until you delete it, even if the volume is deleted. For a schedule, set the volume's spec.snapshots.
+    With an off-site target or a destination, the command also waits until the snapshot has been copied there.
 
     \b
     cloudlessctl volume snapshot pgdata --name before-upgrade
     cloudlessctl delete volumesnapshot before-upgrade
     """
     timeout_ms = duration_ms(timeout, "--timeout")
-    record = _ask(app, volume, name, pairs(labels, "--label"))
+    record = ask(app, volume, name, pairs(labels, "--label"))
     if wait:
-        record = _taken(app, record, timeout_ms)
+        record = stored(app, record, timeout_ms)
         if found := described(VOLUMES.get(app, app.namespace, record.spec.volume).status.damage.report):
             app.note(f"warning: {found}; the snapshot has the good version only if an earlier one had it")
     status, shown = record.status, f"volumesnapshot/{record.metadata.name}"
@@ -117,7 +118,7 @@ def clone(
     """
     timeout_ms, size_bytes = duration_ms(timeout, "--timeout"), positive(parse_bytes, size, "--size")
     if source.startswith("volume/"):
-        source = _taken(app, _ask(app, source.removeprefix("volume/"), "", {}), timeout_ms).metadata.name
+        source = _taken(app, ask(app, source.removeprefix("volume/"), "", {}), timeout_ms).metadata.name
         app.note(f"note: volumesnapshot/{source} is kept until you delete it")
     origin = volume_pb2.VolumeSource(snapshot=source.removeprefix("volumesnapshot/"))
     request = volume_pb2.PutVolumeRequest(
@@ -143,7 +144,7 @@ def clone(
 
 def take(app: App, volume: str, labels: dict[str, str], timeout_ms: int) -> str:
     """Takes a snapshot for another command, and returns its name once ready. Raises CloudlessError and leaves none."""
-    record = _ask(app, volume, "", labels)
+    record = ask(app, volume, "", labels)
     try:
         return str(_taken(app, record, timeout_ms).metadata.name)
     except CloudlessError, KeyboardInterrupt:
@@ -152,7 +153,7 @@ def take(app: App, volume: str, labels: dict[str, str], timeout_ms: int) -> str:
         raise
 
 
-def _ask(app: App, volume: str, name: str, labels: dict[str, str]) -> volumesnapshot_pb2.VolumeSnapshot:
+def ask(app: App, volume: str, name: str, labels: dict[str, str]) -> volumesnapshot_pb2.VolumeSnapshot:
     """Requests a snapshot of the volume, under `name` or a free generated one, and returns its record."""
     volumes.STUB.get(app, app.namespace, volume)  # a snapshot of a misspelt volume would wait for it
     stem = f"{volume[:200].rstrip('.-')}.{datetime.fromtimestamp(app.clock.now_ms() / 1000, UTC):%Y%m%d-%H%M%S}"
@@ -192,6 +193,27 @@ def _taken(app: App, record: volumesnapshot_pb2.VolumeSnapshot, timeout_ms: int)
             f"volumesnapshot/{name} failed: {record.status.message}",
             reason="SnapshotFailed",
             remedy=f"fix the cause, remove it with `cloudlessctl delete volumesnapshot {name}`, and try again",
+        )
+    return record
+
+
+def stored(app: App, record: volumesnapshot_pb2.VolumeSnapshot, timeout_ms: int) -> Any:
+    """Waits until the snapshot is taken and, if it has a destination, copied there. Returns it. Raises
+    FailedPrecondition (SnapshotFailed, OffsiteCopyFailed), DeadlineExceeded."""
+    record, name = _taken(app, record, timeout_ms), record.metadata.name
+    if record.status.HasField("upload"):
+        record = follow(
+            app,
+            f"volumesnapshot/{name}",
+            read=lambda: STUB.get(app, app.namespace, name),
+            doing=lambda item: "uploading" if item.status.HasField("upload") and not item.status.upload.failure else "",
+            timeout_ms=timeout_ms,
+        )
+    if failure := record.status.upload.failure:
+        raise FailedPrecondition(
+            f"volumesnapshot/{name} is ready in the fabric, but is not off-site yet: {failure}",
+            reason="OffsiteCopyFailed",
+            remedy="fix the cause; the fabric retries the upload",
         )
     return record
 

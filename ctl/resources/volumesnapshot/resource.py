@@ -51,8 +51,11 @@ def pause(ms: int) -> str:
 
 
 def message(snapshot: volumesnapshot_pb2.VolumeSnapshot) -> str:
-    """Returns the snapshot's status message, or else its progress."""
-    return str(snapshot.status.message) or progress(snapshot.status.progress)
+    """Returns the snapshot's status message, or else its progress or the state of its upload."""
+    status = snapshot.status
+    if status.root and status.HasField("upload") and not status.message:
+        return ": ".join(filter(None, ("not off-site yet", status.upload.failure)))
+    return str(status.message) or progress(status.progress)
 
 
 def _if_ready(snapshot: volumesnapshot_pb2.VolumeSnapshot, text: str) -> str:
@@ -71,7 +74,7 @@ def _describe(app: App, snapshot: volumesnapshot_pb2.VolumeSnapshot) -> Iterator
     if status.id:
         ago = age(status.started_at_ms, app.clock.now_ms())
         yield pair("Taken", f"{instant(status.started_at_ms)} ({ago} ago) on {status.node_id or 'an unknown node'}")
-        yield pair("Stored in", status.location)
+        yield pair("Stored in", status.location + (", and in the fabric" if status.HasField("local") else ""))
     if status.root:
         yield pair("Size", f"{rough_bytes(status.size_bytes)} in {status.files} files")
         yield pair("Added", rough_bytes(status.transferred_bytes))

@@ -151,6 +151,10 @@ class SnapshotFabric(VolumeFabric):
         if task.capture is not None:
             self.stored[task.repository, task.capture.snapshot_id] = self.contents.get(task.volume_uid, "")
             return VolumeTaskStatus(task.id, VolumeTaskState.DONE, root="root", epoch=task.capture.epoch)
+        if task.upload is not None:
+            number = task.upload.snapshot.id
+            self.stored[task.repository, number] = self.stored[task.upload.source, number]
+            return VolumeTaskStatus(task.id, VolumeTaskState.DONE, root="uploaded")
         if task.restore is not None:
             self.contents[task.volume_uid] = self.stored[task.repository, task.restore.snapshot.id]
             if paths := self.damaged:

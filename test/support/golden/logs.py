@@ -110,6 +110,7 @@ from cloudless.testing.golden import step_jobs as golden_step_jobs
 from cloudless.testing.golden import stops as golden_stops
 from cloudless.testing.golden import storage_nodes as golden_storage_nodes
 from cloudless.testing.golden import thin_volumes as golden_thin_volumes
+from cloudless.testing.golden import uploads as golden_uploads
 from cloudless.testing.golden import workflow_runs as golden_workflow_runs
 
 TRUST_DOMAIN = "golden.local"
@@ -239,6 +240,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "schema_17": lambda: _encoded(golden_schema_17.commands()),
     "schema_18": lambda: _encoded(golden_schema_18.commands()),
     "schema_19": lambda: _encoded(golden_schema_19.commands()),
+    "uploads": lambda: _encoded(golden_uploads.commands()),
     "read_back": lambda: _encoded(golden_read_back.commands()),
     "mended_standbys": lambda: _encoded(golden_mended_standbys.commands()),
     "default_standbys": lambda: _encoded(golden_default_standbys.commands()),

@@ -20,7 +20,7 @@ from cloudless.coordinator.apps.definitions import contents
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, DeleteApp, PutApp
 from cloudless.coordinator.apps.offsite import api, read_back, saving
 from cloudless.coordinator.apps.offsite.state import SetOffsiteTarget
-from cloudless.coordinator.apps.restore_points import choice
+from cloudless.coordinator.apps.restore_points import choice, plan
 from cloudless.coordinator.core.commands import Command, DeleteWorkload, PutWorkload
 from cloudless.coordinator.volumes.core.protection import OffsiteTarget, protection_of
 from cloudless.coordinator.volumes.persistent.api import Volumes
@@ -71,6 +71,7 @@ def _propose(fabric: DiskFabric, commands: Sequence[Command]) -> None:
 
 
 def _save(fabric: DiskFabric, *, reads_back: bool = False) -> None:
+    _propose(fabric, list(plan.additions(fabric.state)))
     open_, state, now_ms = functools.partial(_open, fabric), fabric.state, fabric.now_ms
     commands = saving.one_pass(
         state, ENVELOPE, b"key", now_ms=now_ms, reads_back=reads_back, compares=True, open_=open_
@@ -154,7 +155,8 @@ def restore_elsewhere(model: Model) -> None:
     read_back_all(model)
     fabric, app = model.fabric, model.fabric.state.table(App)[NAMESPACE, model.app]
     listed = choice.listed(fabric.state, app)
-    claimed = [each for each in listed if choice.status_of(fabric.state, app, each).stored == OFFSITE]
+    offsite = (each for each in listed if choice.status_of(fabric.state, app, each).stored == OFFSITE)
+    claimed = {each.copy: each for each in offsite if each.copy}  # a copy's id is the time at which it was written
     if (target := protection_of(fabric.state).offsite) is None:
         return
     to, external_at_ms = target.destination, _external_at_ms(model, location_of(target.destination))
@@ -164,11 +166,12 @@ def restore_elsewhere(model: Model) -> None:
     with tempfile.TemporaryDirectory(dir=model.scratch) as scratch, disk_fabric(Path(scratch), ["fresh"]) as fresh:
         fresh.buckets, fresh.passwords = fabric.buckets, {"keys": fabric.passwords[to.secret]}
         restore = functools.partial(_restore, model, fresh, replace(to, secret="keys"))  # noqa: S106
-        for point in claimed:
-            restore(found, point.id, oldest_ms=_taken_ms(point), newest_ms=point.created_at_ms)
+        for copy, point in claimed.items():
+            restore(found, copy.root, oldest_ms=_taken_ms(point), newest_ms=copy.id)
         if claimed:
-            at_ms = model.chance.randint(claimed[0].created_at_ms, max(fabric.now_ms, claimed[-1].created_at_ms))
-            oldest_ms = _taken_ms([each for each in claimed if each.created_at_ms <= at_ms][-1])
+            written = sorted(claimed, key=lambda copy: copy.id)
+            at_ms = model.chance.randint(written[0].id, max(fabric.now_ms, written[-1].id))
+            oldest_ms = _taken_ms(claimed[[copy for copy in written if copy.id <= at_ms][-1]])
             restore(points.as_of(found, at_ms), f"app/{model.app}", oldest_ms=oldest_ms, newest_ms=at_ms, whole=True)
             model.counts["restores by time"] += 1
         if external_at_ms:

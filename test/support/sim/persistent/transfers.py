@@ -160,6 +160,14 @@ class TransferChecks(VolumeChecks):
         self._stored[root] = (task.repository, task.capture.snapshot_id, self._files[task.volume_uid])
         return root
 
+    def upload(self, task: VolumeTask) -> str:
+        assert task.upload is not None
+        if task.upload.snapshot.root not in self._stored:  # as in `restore`
+            raise FailedPrecondition("the snapshot is gone", reason="SnapshotCorrupt")
+        self._stored[task.id] = (task.repository, *self._stored[task.upload.snapshot.root][1:])
+        self._counts["snapshots uploaded"] += 1
+        return task.id
+
     def restore(self, task: VolumeTask) -> None:
         assert task.restore is not None
         if task.restore.snapshot.root not in self._stored:  # for a task that the node has not been relieved of yet

@@ -51,7 +51,7 @@ class SimTasks:
             task = self._volumes.tasks.get(task.id, task)  # only now, as if the first report had been slow
 
     async def _work(self, task: VolumeTask) -> str:
-        """Returns the root of a capture."""
+        """Returns the root of a capture or an upload."""
         while self._volumes.task_obstacle(task):
             await self._volumes.changed()
         root = self._checks.capture(task) if task.capture is not None else ""
@@ -64,7 +64,9 @@ class SimTasks:
         await self._report(task, VolumeTaskStatus(task.id, VolumeTaskState.RUNNING, "copying", 1, 2))
         if self._rng.random() < _FAILURES:
             raise FailedPrecondition("the repository is out of reach", reason="Simulated")
-        if task.restore is not None:
+        if task.upload is not None:
+            root = self._checks.upload(task)
+        elif task.restore is not None:
             self._checks.restore(task)
         elif task.check is not None:
             self._checks.check(task)

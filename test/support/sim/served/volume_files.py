@@ -56,6 +56,12 @@ class VolumeFiles(TransferChecks):
         self._copy(source=task.volume_uid, target=root)
         return root
 
+    def upload(self, task: VolumeTask) -> str:
+        root = super().upload(task)
+        assert task.upload is not None
+        self._copy(source=task.upload.snapshot.root, target=root)
+        return root
+
     def restore(self, task: VolumeTask) -> None:
         super().restore(task)
         assert task.restore is not None

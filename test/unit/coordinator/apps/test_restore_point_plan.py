@@ -7,8 +7,9 @@ from cloudless.coordinator.apps.offsite import backups
 from cloudless.coordinator.apps.offsite.state import SetOffsiteTarget
 from cloudless.coordinator.apps.restore_points import choice, plan
 from cloudless.coordinator.core.commands import AnnounceCoordinator, PutWorkload
+from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.volumes.core.protection import OffsiteTarget
-from cloudless.coordinator.volumes.core.restore_points import DAY_MS, SCHEMA
+from cloudless.coordinator.volumes.core.restore_points import DAY_MS
 from cloudless.core.model import NodeState
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import APP
@@ -26,6 +27,8 @@ HOUR_MS = DAY_MS // 24
 class Shop(SnapshotFabric):
     """Its volumes `rows` and `files` are on two nodes, and get hourly snapshots."""
 
+    records = True
+
     def __init__(self, schema=SCHEMA):
         super().__init__("n1", "n2")
         self.do(AnnounceCoordinator("c1", "0.4.0", schema))
@@ -38,7 +41,9 @@ class Shop(SnapshotFabric):
 
     def reconcile_dirty(self):
         plans = super().reconcile_dirty()
-        entries = list(plan.entries(self.state, plan.Copies(), now_ms=self.now_ms))
+        if not self.records:
+            return plans
+        entries = [*plan.additions(self.state), *plan.amendments(self.state, plan.Copies())]
         assert all(self.apply(each).result.accepted for each in entries)
         return plans + len(entries)
 
@@ -76,10 +81,41 @@ def test_a_day_keeps_a_whole_point_although_one_volume_began_late(shop):
     assert sum(each.status.started_at_ms // DAY_MS == day for each in shop.snapshots().values()) == 2
 
 
-def test_of_many_revisions_with_the_same_data_the_first_and_the_latest_stay(shop):
-    for number in range(2, 30):
+def test_revisions_without_new_snapshots_add_no_point(shop):
+    shop.advance(1000)
+    before = shop.points()
+    for number in range(2, REVISIONS_MAX + 5):
         shop.do(AddAppRevision(NAMESPACE, "shop", AppRevision(number)))
-    assert [point.app_revision.number for point in shop.points()] == [1, *range(30 - REVISIONS_MAX, 30)]
+    assert shop.points() == before
+    assert [point.app_revision.number for point in before] == [1]
+
+
+@pytest.mark.parametrize("schema", [19, SCHEMA])
+def test_a_point_has_the_time_of_its_data_and_the_revision_that_wrote_it_however_late_it_is_recorded(schema):
+    shop = Shop(schema)
+    shop.advance(120_000)
+    shop.records = False
+    for number, name in ((2, "by-first"), (3, "by-second")):
+        shop.snapshot("rows", name)
+        shop.advance(1000)
+        shop.do(AddAppRevision(NAMESPACE, "shop", AppRevision(number, created_at_ms=shop.now_ms)))
+        shop.advance(1000)
+    shop.records = True
+    shop.settle()
+    taken = [shop.snapshots()[name].status.started_at_ms for name in ("by-first", "by-second")]
+    found = [(each.volumes[1].snapshot, each.app_revision.number, each.created_at_ms) for each in shop.points()[-2:]]
+    assert found == [("by-first", 1, taken[0]), ("by-second", 2, taken[1])]
+
+
+def test_a_snapshot_that_finishes_after_later_ones_gets_into_a_point(shop):
+    shop.advance(120_000)
+    shop.holds = lambda task: task.capture and task.volume_uid == shop.volume("files").status.uid
+    shop.snapshot("files", "slow")
+    shop.advance(120_000)
+    shop.snapshot("rows", "fast")
+    shop.holds = lambda task: False
+    shop.settle()
+    assert [part.snapshot for part in shop.points()[-1].volumes] == ["slow", "fast"]
 
 
 def test_a_restored_volume_gets_a_snapshot_at_once_so_that_the_newest_in_the_bucket_is_not_the_ruined_one(shop):

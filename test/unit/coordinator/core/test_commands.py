@@ -45,7 +45,7 @@ def test_tags_are_permanent():
         "set_second_factor_requirement": 217,
         "set_host_audience": 192, "record_restore_points": 188,
         "set_acme_agreement": 193, "begin_volume_scrub": 229, "fail_volume_scrub": 230,
-        "record_read_back": 227, "set_repository_keepers": 228,
+        "record_read_back": 227, "set_repository_keepers": 228, "advance_snapshot_upload": 225,
         "set_offsite_target": 61, "record_saved_apps": 62, "record_repository_password": 63,
         "record_saved_copies": 111, "suspend_offsite_target": 112,
         "amend_generation": 220, "stop_workloads": 250, "start_workloads": 251, "change_sleep": 233,
