@@ -1,14 +1,13 @@
-"""Finds how much of the pool each thin volume takes, and whether a container has one mounted."""
+"""Finds how much each thin or plain volume takes, and whether a container has one mounted."""
 
 import contextlib
 import os
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.volumes.pool import Pool
 from cloudless.host.commands import run_command
 
 _MIB: Final = 2**20
@@ -17,30 +16,30 @@ _TIMEOUT_S: Final = 3600
 
 
 class Usage:
-    """Walks the volumes in a thread when the pool's use has changed. Not every kernel has project quotas."""
+    """Walks the volumes in a thread when `free_bytes` has changed. Not every kernel has project quotas."""
 
-    def __init__(self, pool: Pool) -> None:
+    def __init__(self, free_bytes: Callable[[], int]) -> None:
         self.used_bytes: dict[str, int] = {}  # by uid, in whole MiB
-        self._pool = pool
+        self._read_free_bytes = free_bytes
         self._free_bytes = -_MIB
         self._next_s = 0.0
 
-    def refresh(self, uids: Sequence[str]) -> None:
-        """Starts a new measurement of these volumes in a thread, if one is due. Does not block."""
-        free_bytes, waited_s = self._pool.free_bytes(), time.monotonic() - self._next_s
-        if uids and waited_s >= (0 if abs(free_bytes - self._free_bytes) >= _MIB else _UNCHANGED_S):
+    def refresh(self, paths: Mapping[str, Path]) -> None:
+        """Starts a new measurement of these directories, by uid, in a thread, if one is due. Does not block."""
+        free_bytes, waited_s = self._read_free_bytes(), time.monotonic() - self._next_s
+        if paths and waited_s >= (0 if abs(free_bytes - self._free_bytes) >= _MIB else _UNCHANGED_S):
             self._free_bytes, self._next_s = free_bytes, float("inf")
-            threading.Thread(target=self._measure, args=(uids,), name="volume-usage", daemon=True).start()
+            threading.Thread(target=self._measure, args=(paths,), name="volume-usage", daemon=True).start()
 
-    def _measure(self, uids: Sequence[str]) -> None:
-        """Measures each thin volume with `du`, and sets the time of the next measurement."""
+    def _measure(self, paths: Mapping[str, Path]) -> None:
+        """Measures each volume with `du`, and sets the time of the next measurement."""
         started_s = time.monotonic()
         try:
-            paths = [str(self._pool.path(uid)) for uid in uids]
+            uids = {str(path): uid for uid, path in paths.items()}
             with contextlib.suppress(OSError, ValueError):  # status 1: a file was deleted meanwhile
-                lines = run_command("du", "-sk", *paths, timeout_s=_TIMEOUT_S, accepted=(0, 1)).splitlines()
+                lines = run_command("du", "-sk", *uids, timeout_s=_TIMEOUT_S, accepted=(0, 1)).splitlines()
                 rows = (line.split("\t", 1) for line in lines)
-                self.used_bytes = {Path(path).name: _whole_mib(int(kib)) for kib, path in rows}
+                self.used_bytes = {uids[path]: _whole_mib(int(kib)) for kib, path in rows if path in uids}
         finally:
             now_s = time.monotonic()
             self._next_s = now_s + max(_PAUSE_S_MIN, _PAUSE_FACTOR * (now_s - started_s))

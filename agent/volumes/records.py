@@ -13,6 +13,7 @@ from cloudless.host.files import write_private
 UID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 _FILE: Final = "volume.json"
 _FORMAT: Final = 1  # of the record and the directory's layout; also of a record that states none
+PLAIN_FORMAT: Final = 2  # of a plain volume only, so that the last release still opens the others
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,9 +24,18 @@ class Record:
     size_bytes: int  # the file system's size; the image is larger during growth. Thin: its last known use
     epoch: int = 0
     format: int = _FORMAT
+    stated_bytes: int = 0  # of a plain volume, whose `size_bytes` is its last known use; 0: it is thin
+
+    @property
+    def is_measured(self) -> bool:
+        """Returns whether it shares a file system, so that only a walk finds its use."""
+        return self.filesystem in (filesystems.POOL, filesystems.PLAIN)
 
     def save(self, directory: Path) -> None:
-        write_private(directory / _FILE, json.dumps(asdict(self)).encode())
+        fields = asdict(self)
+        if self.format < PLAIN_FORMAT:
+            del fields["stated_bytes"]
+        write_private(directory / _FILE, json.dumps(fields).encode())
 
 
 class Records:
@@ -53,12 +63,13 @@ class Records:
             path = self.directory(uid) / _FILE
             try:
                 fields = json.loads(path.read_bytes())
-                if (found := dict(fields).get("format", _FORMAT)) > _FORMAT:
+                if (found := dict(fields).get("format", _FORMAT)) > PLAIN_FORMAT:
                     raise OSError(errno.ENOTSUP, f"{path} has format {found}, which needs a newer agent; upgrade it")
                 namespace, name, kind = (str(fields[key]) for key in ("namespace", "name", "filesystem"))
-                if kind not in (filesystems.XFS, filesystems.EXT4, filesystems.POOL):
+                if kind not in (filesystems.XFS, filesystems.EXT4, filesystems.POOL, filesystems.PLAIN):
                     raise ValueError(kind)
-                self._known[uid] = Record(namespace, name, kind, int(fields["size_bytes"]), int(fields["epoch"]))
+                size_bytes, epoch, stated_bytes = fields["size_bytes"], fields["epoch"], fields.get("stated_bytes", 0)
+                self._known[uid] = Record(namespace, name, kind, int(size_bytes), int(epoch), found, int(stated_bytes))
             except ValueError, LookupError, TypeError:
                 raise OSError(errno.EINVAL, f"{path} is damaged") from None
         return self._known[uid]

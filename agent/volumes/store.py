@@ -10,6 +10,7 @@
     UID/received/     the round that a standby or a move's copy holds, and its journal, until the volume is opened
     UID/sent-*.db     for each such copy of this volume, what it holds
     UID/own/          a thin volume's new file system, while it gets one
+    UID/plain         exists if the volume is a plain directory, without `disk.img`; see `plain`
     .pool/            the file system of the thin volumes; they have no `disk.img`, and `mount` is a bind mount
     .external/        the records of directories and shares; see `external`
 
@@ -33,10 +34,10 @@ import structlog
 
 from cloudless.agent import paths
 from cloudless.agent.core.volumes import VOLUME_MISSING, VOLUME_RESTORING, VOLUME_UNAVAILABLE, StoredVolume
-from cloudless.agent.volumes import anchors, external, held_clones, marks, pool, pool_usage
+from cloudless.agent.volumes import anchors, external, held_clones, marks, plain, pool, pool_usage
 from cloudless.agent.volumes.access import Access
 from cloudless.agent.volumes.disk import filesystems, health, images, loop, other_disks
-from cloudless.agent.volumes.records import UID, Record, Records
+from cloudless.agent.volumes.records import PLAIN_FORMAT, UID, Record, Records
 from cloudless.agent.volumes.space import Space
 from cloudless.backups.repository import about
 from cloudless.core.model import AssignedVolume
@@ -56,6 +57,7 @@ _IMAGE, _MOUNT, _DATA, _MAPPED = images.IMAGE, images.MOUNT, images.DATA, images
 _POOL, _OWN = pool.DIRECTORY, images.OWN
 _SHORT: Final = "its node is running out of space for volumes; ask the owner to lend more disk space, or free some"
 _AT_RESTART: Final = "it gets its size when all its replicas have stopped or restarted (cloudlessctl rollout restart)"
+_OVER_SIZE: Final = "it holds more than its size, which a node without root cannot enforce; resize it, or delete files"
 _COPY_TIMEOUT_S: Final = 48 * 3600
 _RESTORING, _RESTORED = "restoring", "restored"
 INCOMPLETE: Final = about.INCOMPLETE  # marker beside the data: the volume is only the advance copy of a move
@@ -90,7 +92,7 @@ class VolumeStore:
         self._failed: dict[str, tuple[str, int]] = {}  # by uid: the mount error, and scans left until a retry
         self._pool = pool.Pool(self.root / _POOL, self._space.room_bytes)
         self._pool_users = threading.Lock()  # held while a volume is added to the pool, or the pool is removed
-        self._usage = pool_usage.Usage(self._pool)
+        self._usage = pool_usage.Usage(self._space.spare_bytes if filesystems.uses_plain() else self._pool.free_bytes)
         self._stated_bytes: dict[str, int] = {}  # by uid: the size that a thin volume gets once it is not in use
         self._too_small: dict[str, int] = {}  # by uid: a size for which that copy is not tried again
         self.external = external.ExternalVolumes(self.root, access=access, read_secret=read_secret)
@@ -169,7 +171,7 @@ class VolumeStore:
                         with contextlib.suppress(OSError):  # `grow` reports the error
                             self._leave_pool(uid, size_bytes)
                         self._mount(uid, self._records.get(uid))
-                elif (directory / _IMAGE).stat().st_size > record.size_bytes:
+                elif not record.is_measured and (directory / _IMAGE).stat().st_size > record.size_bytes:
                     with contextlib.suppress(OSError):  # `grow` reports the error
                         self._grow_filesystem(uid, record, may_unmount=True)
                     self._mount(uid, record)
@@ -296,7 +298,10 @@ class VolumeStore:
         found = [self._examine(uid) for uid in self.uids()]
         # The pool grows without a scan.
         self.sample_interval_s = VolumeStore.sample_interval_s if any(not volume.thin for volume in found) else 1.0
-        self._usage.refresh([volume.uid for volume in found if volume.thin and not volume.error])
+        kinds = {volume.uid: self._records.get(volume.uid).filesystem for volume in found if not volume.error}
+        paths = {uid: self._pool.path(uid) for uid, kind in kinds.items() if kind == filesystems.POOL}
+        paths |= {uid: self.root / uid / _MOUNT for uid, kind in kinds.items() if kind == filesystems.PLAIN}
+        self._usage.refresh(paths)
         return found + self.external.scan()
 
     def _examine(self, uid: str) -> StoredVolume:
@@ -306,7 +311,7 @@ class VolumeStore:
             try:
                 record = self._records.get(uid)
                 found = StoredVolume(uid, record.namespace, record.name, record.size_bytes, epoch=record.epoch)
-                if record.filesystem == filesystems.POOL:
+                if record.is_measured:
                     found = self._with_thin_usage(found, record)
                 other_disks.require(directory)
                 cause, scans = self._failed.pop(uid, ("", 0))
@@ -326,19 +331,25 @@ class VolumeStore:
                 self._failed[uid] = _describe_error(error), _HELD_RETRY_SCANS if is_held else _MOUNT_RETRY_SCANS
                 log.error("volume.unavailable", uid=uid, cause=_describe_error(error))
                 return replace(found, error=_describe_error(error), absent=is_held)
-            if found.thin:
+            if record.is_measured:
                 return found
             self._keep_reserved(uid)
         # Usage is rounded, so that a change of a few bytes causes no report.
         return replace(found, used_bytes=record.size_bytes - usage.f_bavail * usage.f_frsize // _MIB * _MIB)
 
     def _with_thin_usage(self, found: StoredVolume, record: Record) -> StoredVolume:
-        """Adds a thin volume's measured usage to its state, and saves a large change in its record."""
+        """Adds a thin or plain volume's measured usage to its state, and saves a large change in its record."""
         used = self._usage.used_bytes.get(found.uid, record.size_bytes)
         if abs(used - record.size_bytes) > max(16 * _MIB, used // 20):  # the first walk after a restart can take long
             with contextlib.suppress(OSError):
                 self._records.write(found.uid, replace(record, size_bytes=used))
-        warning = _SHORT if self._pool.is_short else ""
+        if record.stated_bytes:
+            warning = _OVER_SIZE if used > record.stated_bytes else ""
+            return replace(found, size_bytes=record.stated_bytes, used_bytes=used, warning=warning)
+        is_short = self._pool.is_short
+        if record.filesystem == filesystems.PLAIN:
+            is_short = self._space.room_bytes(sum(self._usage.used_bytes.values())) < 0
+        warning = _SHORT if is_short else ""
         return replace(found, size_bytes=thin_size(used), used_bytes=used, thin=True, warning=warning)
 
     def _keep_reserved(self, uid: str) -> None:
@@ -359,7 +370,8 @@ class VolumeStore:
             directory, partial = self.directory(volume.uid), self.root / f"{_UNFINISHED}{volume.uid}"
             if directory.exists():
                 return
-            if cause := filesystems.why_unavailable():
+            is_plain = filesystems.uses_plain() and not volume.disk
+            if not is_plain and (cause := filesystems.why_unavailable()):
                 raise OSError(errno.ENOTSUP, cause)
             make_private_directory(self.root)
             self._remove_unfinished(volume.uid)
@@ -368,7 +380,9 @@ class VolumeStore:
             )
             record = Record(volume.namespace, volume.name, kind, size_bytes)
             try:
-                if volume.thin:
+                if is_plain:
+                    record = self._make_plain(volume, partial)
+                elif volume.thin:
                     self._join_pool(volume.uid, partial)
                 else:
                     linked = other_disks.create(partial, volume, self.external.access) if volume.disk else None
@@ -376,8 +390,8 @@ class VolumeStore:
                 data = partial / _MOUNT / _DATA
                 data.mkdir(exist_ok=True)
                 data.chmod(NEW_ROOT_MODE)
-                if volume.thin:  # syncing the whole pool would wait for the writes of other volumes
-                    for path in (data, data.parent, self._pool.path(volume.uid).parent):
+                if is_plain or volume.thin:  # syncing all would wait for the writes of other volumes
+                    for path in (data, data.parent, partial if is_plain else self._pool.path(volume.uid).parent):
                         sync_directory(path)
                 else:
                     linux.sync_filesystem(str(data))
@@ -392,6 +406,17 @@ class VolumeStore:
                 raise
             sync_directory(self.root)
             sync_directory(self.root.parent)
+
+    def _make_plain(self, volume: AssignedVolume, directory: Path) -> Record:
+        """Creates the directories of a plain volume, and returns its record."""
+        stated_bytes = 0 if volume.thin else volume.size_bytes
+        self._check_space(stated_bytes)
+        directory.mkdir(mode=0o700)
+        (directory / _MOUNT).mkdir(mode=0o700)
+        write_private(directory / plain.MARKER, b"")
+        return Record(
+            volume.namespace, volume.name, filesystems.PLAIN, 0, format=PLAIN_FORMAT, stated_bytes=stated_bytes
+        )
 
     def _format(self, directory: Path, record: Record, linked: Path | None = None) -> None:
         """Allocates a volume's image, makes a file system in it, and mounts that."""
@@ -473,6 +498,8 @@ class VolumeStore:
     def _mount(self, uid: str, record: Record) -> None:
         """Mounts the volume's image, or its directory of the pool. Idempotent."""
         directory = self.root / uid
+        if record.filesystem == filesystems.PLAIN:
+            return
         if record.filesystem != filesystems.POOL:
             other_disks.require(directory)
             images.mount(directory, record.filesystem)
@@ -489,7 +516,10 @@ class VolumeStore:
     def _grow(self, uid: str, size_bytes: int, in_use: bool) -> None:
         """Grows a volume's image and file system, or moves an unused thin volume out of the pool."""
         with self._locks[uid]:
-            if self._records.get(uid).filesystem == filesystems.POOL:
+            if (record := self._records.get(uid)).filesystem == filesystems.PLAIN:
+                self._records.write(uid, replace(record, stated_bytes=size_bytes))
+                return
+            if record.filesystem == filesystems.POOL:
                 if in_use:
                     self._stated_bytes[uid] = size_bytes
                     raise OSError(errno.EBUSY, _AT_RESTART)

@@ -23,6 +23,7 @@ FEATURE: Final = "containerd.persistent-volumes"
 XFS: Final = "xfs"
 EXT4: Final = "ext4"
 POOL: Final = "pool"  # XFS that thin volumes share
+PLAIN: Final = "plain"  # none of its own: a directory on a node without root
 POOL_LOG_BYTES: Final = 128 * 2**20
 XFS_BYTES_MIN: Final = 512 * 2**20
 _PROGRAMS: Final = {XFS: ("mkfs.xfs", "xfs_growfs"), EXT4: ("mkfs.ext4", "e2fsck", "resize2fs")}
@@ -49,7 +50,7 @@ _run = functools.partial(run_command, timeout_s=_TIMEOUT_S)
 
 
 def why_unavailable() -> str:
-    """Returns why this node cannot have volumes, or an empty string if it can."""
+    """Returns why this node cannot mount file systems for volumes, or an empty string if it can."""
     if os.geteuid() != 0:
         return "the agent does not run as root"
     if host_network.is_rootless():
@@ -59,6 +60,11 @@ def why_unavailable() -> str:
     except OSError as error:
         return f"cannot open {loop.CONTROL}: {error.strerror}"
     return _why_not(EXT4)
+
+
+def uses_plain() -> bool:
+    """Returns whether this node's volumes are plain directories."""
+    return host_network.is_rootless()
 
 
 def available() -> tuple[str, ...]:
