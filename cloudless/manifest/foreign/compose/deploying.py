@@ -104,8 +104,8 @@ def _placement(source: Reader, placement: Reader, target: Writer, replicas: int)
         match = _CONSTRAINT.fullmatch(text.strip())
         key = match and (match[2] if match[1] else _BUILT_IN.get(match[2]))
         if match is not None and not key and match[2] == "role":
-            what = "ignored: nodes have no roles, so the service may run on any of them"
-            placement.translation.warn(at, path, what, "use node.labels.NAME == VALUE")
+            remedy = "label the nodes and write node.labels.NAME == VALUE, or leave it out"
+            placement.translation.report(at, path, "not supported: nodes have no roles", remedy)
         elif match is None or not key:
             remedy = "write node.labels.NAME == VALUE or node.hostname == NODE"
             placement.translation.report(at, path, f"the constraint {text[:60]!r} is not supported", remedy)

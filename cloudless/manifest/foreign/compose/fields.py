@@ -131,7 +131,7 @@ PREFERENCE: Final = _table("deploy.placement.preferences", {}, "spread")
 PLACEMENT: Final = _table(
     "deploy.placement",
     {
-        "constraints": honoured("== and != on node.labels, hostname, id and platform; node.role gives a warning"),
+        "constraints": honoured("== and != on node.labels, hostname, id and platform; node.role is refused"),
         "preferences": honoured(of=PREFERENCE),
         "max_replicas_per_node": honoured("1, or at least the number of replicas"),
     },
@@ -199,7 +199,11 @@ PRE_START: Final = _table(
 BIND: Final = _table(
     "service volumes: bind",
     {
-        "propagation": ignored("mounts made later are not propagated", unless=("private", "rprivate")),
+        "propagation": refused(
+            "the container would not see the file systems that are mounted below the path",
+            "leave it out, and mount each of them by its own path",
+            unless=("private", "rprivate"),
+        ),
         "recursive": ignored("the mounts below a host path are included", unless=("enabled",)),
         "selinux": satisfied("the node labels its volumes, and never relabels a host path"),
     },
@@ -317,7 +321,8 @@ VOLUME: Final = _table(
         "name": honoured("with - for characters that a name cannot have"),
         "driver": refused("there are no volume plugins", "for NFS or SMB, use the driver local with driver_opts",
                           unless=("local",)),
-        "driver_opts": honoured("size, a bind of a path, tmpfs, and shares of the types nfs, nfs4 and cifs"),
+        "driver_opts": honoured("size, a bind of a path, a tmpfs that one container mounts, and shares of the types "
+                                "nfs, nfs4 and cifs"),
         "external": honoured("a Volume that already exists in the namespace", of=EXTERNAL),
         "labels": honoured("as annotations"),
         "x-cloudless": honoured(of=OWN_VOLUME),

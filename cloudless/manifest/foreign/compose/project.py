@@ -38,6 +38,7 @@ class Project:
     workloads: dict[str, str] = field(default_factory=dict)  # the workload of each enabled service
     documents: dict[tuple[str, str], Writer] = field(default_factory=dict)  # other than workloads and services
     volumes: dict[str, str] = field(default_factory=dict)  # Compose's name of each named Volume
+    memory_volumes: dict[str, tuple[str, str]] = field(default_factory=dict)  # of tmpfs: first workload and path
     written: set[Path] = field(default_factory=set)  # local paths that some service mounts writable
     stated: dict[Path, str] = field(default_factory=dict)  # local paths that x-cloudless calls data or settings
     volume_settings: dict[Path, Reader] = field(default_factory=dict)  # from x-cloudless.volumes of a service

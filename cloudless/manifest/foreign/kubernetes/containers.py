@@ -106,13 +106,14 @@ def cdi_device(name: str, at: tuple[int, int]) -> Node:
 
 
 def _mount(source: Reader) -> Writer:
-    """Converts a volume mount, and warns of or refuses its mount propagation."""
+    """Converts a volume mount, and refuses its mount propagation."""
     written = text_fields(source, "name", "subPath", "subPathExpr")
     written.text("mountPath", _absolute(source.word("mountPath")), source.place("mountPath"))
     put_switch(written, "readOnly", source, "readOnly")
     propagation = source.word("mountPropagation")
     if propagation == "HostToContainer":
-        source.warn("mountPropagation", "ignored: what the node mounts there later stays invisible to the container")
+        what = "not supported: the container would not see the file systems that are mounted below the path"
+        source.refuse("mountPropagation", what, "leave it out, and mount each of them by its own path")
     elif propagation not in ("", "None"):
         source.refuse("mountPropagation", "not supported: a container's mounts never reach the node")
     return written

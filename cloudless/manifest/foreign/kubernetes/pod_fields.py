@@ -163,9 +163,7 @@ CONTAINER: Final = table(
         of=table(
             "VolumeMount",
             *("name", "mountPath", "readOnly", "subPath", "subPathExpr"),
-            mountPropagation=honoured(
-                "HostToContainer warns that later mounts stay invisible, and Bidirectional is refused"
-            ),
+            mountPropagation=honoured("HostToContainer and Bidirectional are refused"),
             recursiveReadOnly=refused("mounts below the volume may stay writable", unless=("Disabled", "IfPossible")),
             bindMountOptions=refused("mount options cannot be chosen"),
         )
@@ -212,8 +210,13 @@ CLAIM_SPEC: Final = table(
         )
     ),
     storageClassName=ignored("the volume is kept on the disk of one node", unless=("", "local-path")),
-    volumeName=ignored("no such PersistentVolume is in these files, so the claim gets an empty volume"),
-    selector=ignored("no PersistentVolume in these files matches, so the claim gets an empty volume"),
+    **dict.fromkeys(
+        ("volumeName", "selector"),
+        refused(
+            "no PersistentVolume in these files matches, so the claim would get an empty volume",
+            "apply it together with its PersistentVolume, or leave this out for an empty one",
+        ),
+    ),
     volumeAttributesClassName=ignored("the volume is as fast as the node's disk"),
     volumeMode=refused("volumes are file systems, not block devices", unless=("Filesystem",)),
     **dict.fromkeys(

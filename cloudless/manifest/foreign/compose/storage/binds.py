@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.core.containers.copied_files import SPARSE, deletion_annotation
-from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_CONTENT, COMPOSE_INCOMPLETE
+from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_CONTENT, COMPOSE_INCOMPLETE, WRITERS
 from cloudless.manifest.foreign.compose import fields
 from cloudless.manifest.foreign.compose.origins import scope_of
 from cloudless.manifest.foreign.compose.project import Project, digest, dns_label
@@ -29,7 +29,7 @@ from cloudless.manifest.foreign.compose.storage import (
 )
 from cloudless.manifest.foreign.compose.storage.contents import Content
 from cloudless.manifest.foreign.compose.storage.mounts import Mount, Mounter, clean, mounts_of
-from cloudless.manifest.foreign.compose.values import put, set_entry, strings
+from cloudless.manifest.foreign.compose.values import put, set_entry, strings, written
 from cloudless.manifest.foreign.reading import Reader, Translation, word
 from cloudless.manifest.local_work import Holds, VolumeUpload
 from cloudless.yamlfile.problem import Joint, Level
@@ -173,7 +173,8 @@ def _local(mounter: Mounter, mount: Mount, project: Project, path: Path) -> None
         project.unreadable(path, FileNotFoundError(), mount.at)
         return
     if status is not None and is_file:
-        root, is_written = path, path in project.written and bool(not status.st_size or _DATA_FILE.search(path.name))
+        is_data = not status.st_size or _DATA_FILE.search(path.name)
+        root, is_written = path, path in project.written and bool(is_data or _gets_volume(mounter, project, path))
         mount = replace(mount, sub_path=path.name)
     else:
         # A directory inside a writable one is the same data. The project's own directory is only source code.
@@ -237,6 +238,17 @@ def _local(mounter: Mounter, mount: Mount, project: Project, path: Path) -> None
         shared_directories.note_copy(
             mounter, mount, project, root, holder, "" if holds in (None, Holds.SETTINGS) else name
         )
+
+
+def _gets_volume(mounter: Mounter, project: Project, path: Path) -> bool:
+    """Returns whether a writable file of settings becomes a Volume. That would tie a service to one node and one
+    version at a time, so it does not if the service asks otherwise, or already runs with a read-only copy."""
+    if any(written(mounter.target, field) is not None for field in ("spec.type", "spec.rollout.maxSurge")):
+        return False
+    copy = f"file-{digest(_identity(project, path))}"
+    own = word(written(mounter.target, "metadata") or mounter.target.node, "name")
+    specs = (record.spec for record in shared_directories.deployed(project, "Workload") if record.metadata.name == own)
+    return all(volume.name != copy for spec in specs for volume in spec.volumes)
 
 
 def _status(project: Project, path: Path) -> tuple[os.stat_result | None, bool]:
@@ -303,6 +315,8 @@ def _in_volume(mounter: Mounter, mount: Mount, project: Project, place: _Place, 
         if (own := project.volume_settings.get(place.path)) is not None:
             volume_settings.describe(document, own)
             own.close()
+        elif place.is_file and place.status and place.status.st_size and not _DATA_FILE.search(place.path.name):
+            set_entry(document, "metadata.annotations", WRITERS, "many", mount.at)  # replicas share their settings
         if holds:
             set_entry(document, "metadata.annotations", COMPOSE_CONTENT, holds.value, mount.at)
         _upload(mounter, mount, project, place, content, holds)

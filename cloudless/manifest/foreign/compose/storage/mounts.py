@@ -80,12 +80,8 @@ def _short(source: Reader, text: str, at: At, path: str) -> Mount | None:
     name, target, written_options = ["", text, ""] if len(parts) == 1 else [*parts, ""][:3]
     options = written_options.split(",")
     if {"shared", "rshared", "slave", "rslave"}.intersection(options):
-        source.translation.warn(
-            at,
-            path,
-            f"ignored in part: {fields.BIND.fields['propagation'].text}",
-            "restart the service after you mount something there",
-        )
+        propagation = fields.BIND.fields["propagation"]
+        source.translation.report(at, path, f"propagation is not supported: {propagation.text}", propagation.remedy)
     kind = "bind" if name.startswith((".", "/", "~")) else "volume"
     return Mount(kind, name, target, at, "ro" in options, "nocopy" in options)
 

@@ -102,11 +102,11 @@ def _mount_named(mounter: Mounter, mount: Mount, project: Project) -> None:
     if device and {"bind", "rbind"}.intersection(flags.split(",")):
         bind(mounter, replace(mount, source=posixpath.join(device, mount.sub_path), sub_path=""), project)
     elif kind == "tmpfs":
-        mounter.warn(
-            mount.at,
-            "each replica gets a tmpfs of its own, which other services do not see",
-            "to share files, use a volume without driver options",
-        )
+        user = word(written(mounter.target, "metadata") or mounter.target.node, "name"), mount.target
+        replicas = word(written(mounter.target, "spec") or mounter.target.node, "replicas")
+        if project.memory_volumes.setdefault(name, user) != user or replicas not in ("", "0", "1"):
+            what = "not supported: a tmpfs belongs to one container, so the others would not see its files"
+            mounter.refuse(mount.at, what, "to share files, use a volume without driver options")
         _mount_tmpfs(mounter, with_tmpfs_options(options, "o", mount, flags))
     elif (kind or device) and kind not in shares.TYPES and not external:
         what = "not supported: of devices and file systems, nodes mount only nfs and cifs for a volume"
