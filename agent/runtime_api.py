@@ -17,7 +17,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Se
 from dataclasses import dataclass, field
 from enum import StrEnum
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Final, Protocol, runtime_checkable
 
 from cloudless.core.model import (
     ConfigMapData,
@@ -61,6 +61,9 @@ class Sandbox:
     granted_paths: tuple[str, ...] = field(default=(), kw_only=True)
     more_capabilities: tuple[str, ...] = field(default=(), kw_only=True)
     unsandboxed: bool = field(default=False, kw_only=True)
+    keeps_layers: bool = field(default=False, kw_only=True)
+    files_id: str = field(default="", kw_only=True)
+    requests_volumes: bool = field(default=False, kw_only=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +95,8 @@ class ContainerView:
     image_health_check: HealthCheck | None = None  # set for a running container that has a `health_check`
     volumes: tuple[ReplicaVolume, ...] = field(default=(), compare=False)  # from `list` only
     missing_capability: str = ""  # one that its last output suggests it failed for, such as NET_ADMIN
+    wrote_files: bool = field(default=False, kw_only=True)  # this field and the next are as in ContainerStatus
+    has_image_volumes: bool = field(default=False, kw_only=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -246,6 +251,24 @@ class PartialListing(Unavailable):
         """Returns whether the listing covers this replica, so that its absence from `views` means that it has no
         sandbox."""
         return replica_id in self.answered or (self.hidden is not None and replica_id not in self.hidden)
+
+
+@runtime_checkable
+class KeepsFiles(Protocol):
+    """Describes a runtime in which a container's files can outlast its replica. A sandbox with the same `files_id`
+    continues with them. Two such sandboxes never exist at once."""
+
+    async def set_files_aside(self, replica_id: str, files_id: str) -> None:
+        """Takes the files out of a sandbox that is about to be removed, and kills its containers."""
+        ...
+
+    def kept_files(self) -> frozenset[str]:
+        """Returns the ids under which files are kept. That of a sandbox without `files_id` is its replica's."""
+        ...
+
+    async def discard_files(self, files_id: str) -> None:
+        """Deletes files that no sandbox has."""
+        ...
 
 
 class Runtime(Protocol):

@@ -16,7 +16,7 @@ from typing import Final, Protocol
 
 import structlog
 
-from cloudless.agent.channels import chunk_calls, cp, diagnostics, port_forward, stats, volume_rounds
+from cloudless.agent.channels import chunk_calls, cp, diagnostics, port_forward, processes, stats, volume_rounds
 from cloudless.agent.channels.exec_relay import ExecRelay, discard_output
 from cloudless.agent.channels.frames import Stream, receive, send, until_disconnected
 from cloudless.agent.channels.image_blobs import NOT_SERVING, BlobServer
@@ -34,6 +34,7 @@ from cloudless.agent.logs.recorder import LogRecorder
 from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.network.sleep.node import NodeSleep
 from cloudless.agent.overlay.service import Overlay
+from cloudless.agent.runtime.containerd.image_store.images import reference_candidates
 from cloudless.agent.runtime_api import ExecRequest, Image, Runtime
 from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.aio.waiting import wait_for_event
@@ -53,6 +54,7 @@ from cloudless.errors import (
     Unavailable,
 )
 from cloudless.findings import Diagnosis
+from cloudless.observe.replica_text import ReplicaMask
 
 log = structlog.get_logger(__name__)
 
@@ -173,12 +175,7 @@ class ChannelServer:
             case "resolve_image":
                 await until_disconnected(self._resolve(order.resolve_image, stream), stream)
             case "prune_images":
-                held = await holds.irreplaceable(self.runtime, self.ask_held) if self.ask_held else ()
-                for image in await self.runtime.prune_images(
-                    self.replicas.images().union(held, self.sleep.images() if self.sleep else ()),
-                    unused_for_ms=max(0, order.prune_images.unused_for_ms),
-                ):
-                    await _send_image(stream, image)
+                await self._prune(order.prune_images, stream)
             case "serve_blob":
                 if self.blobs is None:
                     raise FailedPrecondition("this node does not serve images to other nodes", reason=NOT_SERVING)
@@ -326,6 +323,18 @@ class ChannelServer:
         log.info("port.opened", replica=asked.replica_id, port=asked.port)
         await port_forward.forward(stream, replica_id=asked.replica_id, address=address, port=asked.port)
 
+    async def _prune(self, asked: pb.PruneImagesOpen, stream: Stream) -> None:
+        """Removes the unused images, or only the named ones, for which the coordinator has checked the holds."""
+        keep = self.replicas.images().union(self.sleep.images() if self.sleep else ())
+        if asked.references:
+            named = {name for reference in asked.references for name in reference_candidates(reference)}
+            keep |= {image.reference for image in await self.runtime.images()} - named
+        elif self.ask_held:
+            keep |= await holds.irreplaceable(self.runtime, self.ask_held)
+        unused_for_ms = 0 if asked.references else max(0, asked.unused_for_ms)
+        for image in await self.runtime.prune_images(keep, unused_for_ms=unused_for_ms):
+            await _send_image(stream, image)
+
     async def _send_usage(self, asked: pb.UsageOpen, stream: Stream) -> None:
         containers = [
             (replica_id, container.name)
@@ -341,6 +350,9 @@ class ChannelServer:
                 await send(stream, pb.ChannelRequest(requests=requests))
             if asked.image_volumes:
                 answers = await stats.image_volumes(self.runtime, frozenset(asked.replica_ids))
+            elif asked.processes:
+                masks = {name: ReplicaMask(name, self.replicas.assignment(name)) for name in asked.replica_ids}
+                answers = await processes.listed(self.runtime, masks)
             else:
                 answers = await stats.measured(self.runtime, containers, interval_ms=asked.interval_ms)
             for usage in answers:

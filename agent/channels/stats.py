@@ -1,15 +1,14 @@
-"""Measures the resource usage of containers from two readings of their counters, and lists their image volumes."""
+"""Measures the resource usage of containers from two readings of their counters, and lists their contents."""
 
 import asyncio
-import os
 from collections.abc import Collection, Sequence
 from typing import Final
 
-from cloudless.agent.runtime_api import ContainerStats, ReplicaVolume, Runtime
+from cloudless.agent.runtime.written_files import is_unwritten
+from cloudless.agent.runtime_api import ContainerStats, Runtime
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.errors import CloudlessError
 
-_ENTRIES_MAX = 50_000  # the most entries examined in one volume
 INTERVAL_MS_MIN: Final = 100
 INTERVAL_MS_MAX: Final = 5_000
 _AT_ONCE: Final = 8
@@ -36,6 +35,8 @@ async def measured(
         used_us = max(0, after.cpu_usage_us - before.cpu_usage_us)  # a restart resets the counter
         found.cpu_millis = round(used_us / 1000 / max(ended_s - began_s, 0.001))
         found.memory_bytes, found.pids = after.memory_bytes, after.pids
+        if after.traffic is not None:
+            found.received_bytes, found.sent_bytes = after.traffic.received_bytes, after.traffic.sent_bytes
         return found
 
     return list(await asyncio.gather(*(one(replica_id, container) for replica_id, container in containers)))
@@ -56,27 +57,6 @@ async def image_volumes(runtime: Runtime, replica_ids: Collection[str]) -> list[
         for view in sandbox.containers
         if view.volumes
     ]
-
-
-def is_unwritten(volume: ReplicaVolume) -> bool:
-    """Returns whether the volume holds only unchanged files of the image; False if in doubt. The check relies on ctime,
-    which a container cannot set. Blocks."""
-    try:
-        seeded_ns = volume.marker.stat().st_ctime_ns if volume.marker.exists() else 0
-        directories, seen = [str(volume.directory)], 0
-        while directories:
-            with os.scandir(directories.pop()) as entries:
-                for entry in entries:
-                    seen += 1
-                    if seen > _ENTRIES_MAX:
-                        return False
-                    if entry.is_dir(follow_symlinks=False):
-                        directories.append(entry.path)
-                    elif entry.stat(follow_symlinks=False).st_ctime_ns > seeded_ns:
-                        return False
-    except OSError:
-        return False
-    return True
 
 
 async def _read(

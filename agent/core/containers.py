@@ -149,6 +149,7 @@ def running(track: ContainerTrack, container: Container | None, view: ContainerV
         image_digest=view.image_digest or track.image_digest,
         tag_digest=view.tag_digest if view.image_digest else track.tag_digest,
         image_port=view.image_port if view.image_digest else track.image_port,
+        has_image_volumes=view.has_image_volumes,
         probes=probes.ContainerProbes(),
     )
     if container is None:
@@ -261,6 +262,8 @@ def _ended(
         image_digest=view.image_digest or track.image_digest,
         tag_digest=view.tag_digest if view.image_digest else track.tag_digest,
         image_port=view.image_port if view.image_digest else track.image_port,
+        wrote_files=view.wrote_files,
+        has_image_volumes=view.has_image_volumes,
         last_reason=reason,
         last_exit_code=view.exit_code,
         message=_cause(track, spec, reason) or _missing_capability_hint(view.missing_capability),

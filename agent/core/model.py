@@ -69,6 +69,8 @@ class ContainerTrack:
     image_digest: str = ""
     tag_digest: str = ""
     image_port: int = 0
+    wrote_files: bool = False  # as of the end of the latest run
+    has_image_volumes: bool = False
     last_reason: str = ""
     last_exit_code: int = 0
     stop_cause: str = ""  # with STOPPING: the cause of the stop
@@ -117,6 +119,8 @@ class ContainerFacts:
     pre_stops_done: int = 0
     passed: bool = False
     hooks_done: int = 0  # the number of postStart hooks that succeeded in run `attempt`
+    wrote_files: bool = False
+    has_image_volumes: bool = False
 
 
 @quick_frozen
@@ -331,6 +335,8 @@ class StopContainer:
 @dataclass(frozen=True, slots=True)
 class RemoveSandbox:
     """Requests the sandbox's removal. SandboxRemoved or OperationFailed answers it."""
+
+    frees_space: bool = False  # its files are deleted even if a successor could continue with them
 
 
 @dataclass(frozen=True, slots=True)

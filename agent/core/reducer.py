@@ -10,6 +10,7 @@ from cloudless.core.model import Assignment
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container, WorkloadSpec, all_containers
 
+STORAGE_LIMIT_EXCEEDED: Final = "StorageLimitExceeded"
 _OPERATION_DELAYS: Final = backoff.Delays(initial_ms=1_000, max_ms=60_000)
 
 
@@ -258,6 +259,11 @@ def is_frozen(state: ReplicaState) -> bool:
 def is_evicted(state: ReplicaState) -> bool:
     """Returns whether any of the replica's containers has an eviction reason."""
     return any(track.evicted_reason for track in state.containers)
+
+
+def loses_files(state: ReplicaState) -> bool:
+    """Returns whether the replica was evicted for the space that its files take, so that no successor gets them."""
+    return state.clearing or any(track.evicted_reason == STORAGE_LIMIT_EXCEEDED for track in state.containers)
 
 
 def any_busy(state: ReplicaState) -> bool:

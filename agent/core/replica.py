@@ -31,6 +31,7 @@ from cloudless.agent.core.reducer import (
     follow,
     is_evicted,
     is_stopped,
+    loses_files,
     note_failure,
     with_track,
 )
@@ -239,7 +240,7 @@ def _clear(state: ReplicaState, cause: str, *, now: Moment) -> tuple[ReplicaStat
         for track in state.containers
     )
     if not effects and not blocked and now.monotonic_ms >= state.retry_at_ms:
-        return replace(state, sandbox=SandboxStage.REMOVING), [m.RemoveSandbox()]
+        return replace(state, sandbox=SandboxStage.REMOVING), [m.RemoveSandbox(loses_files(state))]
     return state, effects
 
 

@@ -4,7 +4,7 @@ from cloudless.agent.core import initialization, probes
 from cloudless.agent.core.containers import CRASH_LOOP, instability
 from cloudless.agent.core.health_checks import UNHEALTHY
 from cloudless.agent.core.model import IMAGE_NOTED, ContainerTrack, ReplicaState, Role, SandboxStage, Stage
-from cloudless.agent.core.reducer import is_frozen, is_stopped
+from cloudless.agent.core.reducer import is_frozen, is_stopped, loses_files
 from cloudless.core.batch import FROZEN
 from cloudless.core.containers.container_stops import STOPPED_BY_USER
 from cloudless.core.model import ContainerStatus, ReplicaPhase, ReplicaStatus
@@ -42,7 +42,7 @@ def status_of(state: ReplicaState) -> ReplicaStatus:
         reason=reason,
         message=message,
         address=state.address,
-        containers=tuple(_container(track, held=state.held or _blocked(state, track)) for track in tracks),
+        containers=tuple(_container(state, track) for track in tracks),
         ports=state.ports,
         since_ms=state.since_wall_ms,
         restart_count=sum(max(0, track.attempt) for track in state.containers),
@@ -118,8 +118,8 @@ def _awaits_image(track: ContainerTrack) -> bool:
     return track.stage is Stage.STARTING and track.image_reason not in ("", IMAGE_NOTED)
 
 
-def _container(track: ContainerTrack, *, held: str) -> ContainerStatus:
-    """Builds one container's status. `held`: why it may not start now, if so."""
+def _container(state: ReplicaState, track: ContainerTrack) -> ContainerStatus:
+    held = state.held or _blocked(state, track)
     running = track.stage in (Stage.RUNNING, Stage.STOPPING)
     exited = track.stage is Stage.EXITED
     waits_because = held if track.stage is Stage.WAITING and held else track.reason
@@ -150,4 +150,6 @@ def _container(track: ContainerTrack, *, held: str) -> ContainerStatus:
         # Set only in a crash loop, so that retries of a failed start do not each cause a status report.
         retry_at_ms=0 if running or exited or held or track.start_failures else track.retry_at_wall_ms,
         requested_volumes=track.requested_volumes if track.reason == REQUESTED else (),
+        wrote_files=track.wrote_files and not running and not loses_files(state),
+        has_image_volumes=track.has_image_volumes,
     )

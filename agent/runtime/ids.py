@@ -28,12 +28,12 @@ class IdAllocator:
         self._ids = ids
         self._of: dict[str, int] = {}
 
-    def allocate(self, replica_id: str) -> int:
-        """Allocates and returns the replica's user id, or the first id of its range. Idempotent. Raises
-        ResourceExhausted."""
+    def allocate(self, replica_id: str, *, like: str = "") -> int:
+        """Allocates and returns the replica's user id, or the first id of its range. With `like`, it is the id of that
+        earlier replica, unless either met a collision. Idempotent. Raises ResourceExhausted."""
         if replica_id not in self._of:
             taken = set(self._of.values())
-            start = int.from_bytes(hashlib.sha256(replica_id.encode()).digest()[:4])
+            start = int.from_bytes(hashlib.sha256((like or replica_id).encode()).digest()[:4])
             places = (self._ids[(start + step) % len(self._ids)] for step in range(len(self._ids)))
             free = next((uid for uid in places if uid not in taken), None)
             if free is None:

@@ -26,6 +26,7 @@ from cloudless.agent.runtime_api import (
     FileAccess,
     Image,
     ImageBlob,
+    KeepsFiles,
     PartialListing,
     Runtime,
     RuntimeEvent,
@@ -222,6 +223,19 @@ class RouterRuntime:
             await target.remove_sandbox(replica_id)
         self._holders.pop(replica_id, None)
         self._tried.pop(replica_id, None)
+
+    async def set_files_aside(self, replica_id: str, files_id: str) -> None:
+        if isinstance(runtime := self._holders.get(replica_id), KeepsFiles):
+            await runtime.set_files_aside(replica_id, files_id)
+
+    def kept_files(self) -> frozenset[str]:
+        keeping = (runtime for runtime in self._runtimes if isinstance(runtime, KeepsFiles))
+        return frozenset(files_id for runtime in keeping for files_id in runtime.kept_files())
+
+    async def discard_files(self, files_id: str) -> None:
+        for runtime in self._runtimes:
+            if isinstance(runtime, KeepsFiles):
+                await runtime.discard_files(files_id)
 
     async def processes(self, replica_id: str) -> Sequence[int]:
         return await self._holding(replica_id).processes(replica_id)

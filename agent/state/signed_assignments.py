@@ -48,6 +48,7 @@ class VerifiedAssignments:
     message: pb.SignedAssignments
     volumes: tuple[AssignedVolume, ...] = ()
     volume_tasks: tuple[VolumeTask, ...] = ()
+    kept_files: tuple[str, ...] = ()
 
 
 class AssignmentVerifier:
@@ -92,4 +93,4 @@ class AssignmentVerifier:
             tasks = tuple(from_proto(task, VolumeTask) for task in listed.volume_tasks)
         except (DecodeError, ValueError, TypeError) as error:
             raise Corrupt(f"not a list of assignments: {error}", reason="AssignmentsMalformed") from None
-        return VerifiedAssignments(lease, assignments, message, volumes, tasks)
+        return VerifiedAssignments(lease, assignments, message, volumes, tasks, tuple(listed.kept_files))

@@ -12,7 +12,7 @@ from opentelemetry import trace
 from cloudless.agent import metrics
 from cloudless.agent.core import model as m
 from cloudless.agent.runtime.sources import check_config_maps
-from cloudless.agent.runtime_api import Runtime, Sandbox, VolumesRequested
+from cloudless.agent.runtime_api import KeepsFiles, Runtime, Sandbox, VolumesRequested
 from cloudless.core.model import Assignment
 from cloudless.core.replacing import replace
 from cloudless.core.spec import all_containers
@@ -51,6 +51,9 @@ def sandbox_of(assignment: Assignment) -> Sandbox:
         granted_paths=assignment.granted_paths,
         more_capabilities=assignment.more_capabilities,
         unsandboxed=assignment.unsandboxed,
+        keeps_layers=assignment.keeps_layers,
+        files_id=assignment.files_id,
+        requests_volumes=assignment.requests_volumes,
     )
 
 
@@ -165,11 +168,20 @@ class OperationRunner:
             case m.StopContainer(name, grace_ms, _):
                 await runtime.stop_container(replica_id, name, grace_ms=grace_ms)
                 return m.ContainerStopped(name)
-            case m.RemoveSandbox():
+            case m.RemoveSandbox(frees_space):
                 if self.log_recorder is not None:
                     await self.log_recorder.removing(replica_id, known)
-                await runtime.remove_sandbox(replica_id)
+                await self._remove(replica_id, known.files_id if known else "", frees_space=frees_space)
                 return m.SandboxRemoved()
+
+    async def _remove(self, replica_id: str, files_id: str, *, frees_space: bool) -> None:
+        """Removes the sandbox. With a `files_id`, its files stay for a successor unless the space is needed."""
+        runtime, stays = self.runtime, bool(files_id) and not frees_space
+        if stays and isinstance(runtime, KeepsFiles):
+            await runtime.set_files_aside(replica_id, files_id)
+        await runtime.remove_sandbox(replica_id)
+        if not stays and isinstance(runtime, KeepsFiles):
+            await runtime.discard_files(files_id or replica_id)
 
 
 def _failure(error: Exception, operation: m.Operation, container: str) -> m.Event:

@@ -10,6 +10,7 @@ from typing import Final
 
 import structlog
 
+from cloudless.agent.core.reducer import STORAGE_LIMIT_EXCEEDED
 from cloudless.agent.runtime_api import Runtime
 from cloudless.agent.supervisor.operations import sandbox_of
 from cloudless.agent.supervisor.supervisor import Supervisor
@@ -18,7 +19,6 @@ from cloudless.errors import CloudlessError
 
 log = structlog.get_logger(__name__)
 
-STORAGE_LIMIT_EXCEEDED: Final = "StorageLimitExceeded"
 _INTERVAL_S: Final = 5.0
 _SHARE_OF_TIME: Final = 0.05  # the largest fraction of time spent measuring
 

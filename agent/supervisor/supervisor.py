@@ -6,7 +6,7 @@ replica immediately, and only work in progress runs as a task.
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -24,6 +24,7 @@ from cloudless.agent.supervisor.events import count_containers, labels_of
 from cloudless.agent.supervisor.executor import EffectExecutor, LocalReplica
 from cloudless.agent.supervisor.freezing import Freezer
 from cloudless.agent.supervisor.host_ports import HostPortRouter
+from cloudless.agent.supervisor.kept_files import FileSweeper
 from cloudless.agent.supervisor.leases import LeaseTracker
 from cloudless.agent.supervisor.operations import BeforeRemoval, OperationRunner, RunRecorder
 from cloudless.agent.supervisor.probes import Prober
@@ -34,6 +35,7 @@ from cloudless.agent.supervisor.volumes import VolumeDisk, Volumes
 from cloudless.aio.clock import Clock
 from cloudless.backups.control_plane import histories
 from cloudless.core.batch import is_batch
+from cloudless.core.containers.container_stops import PAUSED_BY_USER
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.spec import WorkloadSpec, all_containers
 
@@ -126,6 +128,7 @@ class Supervisor:
             drop=self._drop,
             volumes=self.volumes,
         )
+        self._sweeper = FileSweeper(runtime, in_use=self._files_in_use)
         self._facts: dict[str, tuple[m.ContainerFacts, ...]] = {}
         self._assignments: dict[str, Assignment] | None = None
         self._unclaimed: frozenset[str] = frozenset()  # sandboxes found before any assignments were known
@@ -158,6 +161,7 @@ class Supervisor:
                 group.create_task(self._port_router.run(self.ready))
                 group.create_task(self.volumes.run(self.ready))
                 group.create_task(self.volumes.run_guard())
+                group.create_task(self._sweeper.run(self.ready))
                 group.create_task(
                     self._lease_tracker.run(
                         lambda: (self._assignments or {}).values(), self._apply_hold, self._journal.save_time
@@ -189,6 +193,7 @@ class Supervisor:
                 self.revision = revision
                 if granted is not None:
                     self.volumes.assign_tasks(granted.volume_tasks)  # a restarted agent has not resumed these tasks
+                    self._sweeper.keep(granted.kept_files)
                     await self._take_renewal(Renewal(granted.lease, granted.message.lease))
                 return True
             self._lease_tracker.saved(None)  # a broken link cancels this call, but the write continues
@@ -202,6 +207,7 @@ class Supervisor:
             self.causes.accept()
             self.volumes.assign(granted.volumes if granted else ())
             self.volumes.assign_tasks(granted.volume_tasks if granted else ())
+            self._sweeper.keep(granted.kept_files if granted else ())
             self._lease_tracker.take(granted.lease if granted else None)
             log.info("assignments.received", revision=revision, assignments=len(wanted))
             self._on_assigned()
@@ -328,9 +334,11 @@ class Supervisor:
                 return fenced
         if batch and self._freeze is not None:
             return self._freeze
-        if hold is None or assignment is None or (hold.only is not None and not hold.only(assignment)):
-            return m.Released()
-        return m.Held(hold.reason, hold.message)
+        if assignment is not None and hold is not None and (hold.only is None or hold.only(assignment)):
+            return m.Held(hold.reason, hold.message)
+        if assignment is not None and assignment.paused:
+            return m.Held(PAUSED_BY_USER, "paused by a user", freeze=True)
+        return m.Released()
 
     def assignment(self, replica_id: str) -> Assignment | None:
         """Returns the replica's assignment, or None if it is not on this node."""
@@ -407,7 +415,7 @@ class Supervisor:
                         local.trace.begin(assignment, causes[assignment.replica_id])
                     self.reports.set_assigned(assignment.replica_id, True)
                     self._post(assignment.replica_id, m.AssignmentChanged(assignment))
-                    if local.state.held or self._freeze is not None:  # its labels say whether it is batch work
+                    if local.state.held or assignment.paused or self._freeze is not None:  # it may be batch work now
                         self._post(assignment.replica_id, self._hold_on(assignment))
                 case plan.Stop(replica_id):
                     self._release(replica_id)
@@ -457,7 +465,14 @@ class Supervisor:
         if local.timer is not None:
             local.timer.cancel()
         self._forget_facts(replica_id)
+        self._sweeper.wake()
         count_containers(local.state for local in self._replicas.values())
+
+    def _files_in_use(self) -> Iterator[str]:
+        """Yields the names of the files of the assigned replicas, and of those that are still being removed."""
+        yield from self._replicas
+        for assignment in (*self.assigned(), *self.running().values()):
+            yield assignment.files_id or assignment.replica_id
 
     def _forget_facts(self, replica_id: str) -> None:
         """Deletes the replica's saved facts from memory and from the journal."""

@@ -361,6 +361,8 @@ class ContainerStatus:
     requested_volumes: Annotated[tuple[str, ...], Since(17)] = ()  # waiting: see `image_volumes`
     tag_digest: Annotated[str, Since(17)] = ""  # what its tag resolved to, for all platforms; empty if imported
     image_port: Annotated[int, Since(17)] = 0  # see `image_port`
+    wrote_files: Annotated[bool, Since(20)] = False  # not running: it has left files that are in no persistent volume
+    has_image_volumes: Annotated[bool, Since(20)] = False  # a VOLUME of its image is a directory of the replica
 
 
 @quick_frozen
@@ -417,6 +419,8 @@ class Replica:
     ordinal: int | None = None  # the replica's stable number if its workload has ordinals, or its index in a run
     volumes: tuple[VolumeAttachment, ...] = ()  # each with the epoch that began when the replica was placed
     finished: bool = False  # the replica exited, and `restartPolicy.keepFinished` keeps its status and logs
+    files_id: Annotated[str, Since(20)] = ""  # the `KeptFiles.id` that it continues with; empty: its files are new
+    paused: Annotated[bool, Since(20)] = False  # a user has frozen its processes
 
 
 @quick_frozen
@@ -545,6 +549,18 @@ class WorkloadRevision:
 
 
 @quick_frozen
+class KeptFiles:
+    """Describes the files that a removed replica's containers have left on a node, for its successor."""
+
+    id: str = ""  # the id of the first replica that had them
+    node_id: str = ""
+    generation: int = 0
+    ordinal: int | None = None
+    written: bool = False  # some are outside the temporary directories, so the successor waits for that node
+    has_image_volumes: bool = False
+
+
+@quick_frozen
 class WorkloadRecord:
     """A workload as the replicated state stores it. `history` is oldest first and holds every generation that a replica
     still runs. `runs` are oldest first; a cron's due runs have been decided up to `scheduled_until_ms`, and `last_run`
@@ -568,6 +584,7 @@ class WorkloadRecord:
     preparation: Annotated[Preparation | None, Since(18)] = None  # None: the newest generation may start
     stopped_containers: Annotated[tuple[StoppedContainer, ...], Since(18)] = ()  # by name
     regains_spread: Annotated[bool, Since(18)] = False  # False also for a spread that is older than this field
+    kept_files: Annotated[tuple[KeptFiles, ...], Since(20)] = ()  # at most one for each replica that it lacks
 
 
 @quick_frozen
@@ -738,3 +755,7 @@ class Assignment:
     gpus: tuple[GpuAllocation, ...] = ()
     stopped_containers: tuple[StoppedContainer, ...] = ()
     fails_over: bool = False  # one of its volumes gets another writer after its lease
+    keeps_layers: bool = False  # a container that starts again has the files that it wrote
+    files_id: str = ""  # names its files, which may outlast it (`KeptFiles`); empty: they are deleted with it
+    requests_volumes: bool = False  # see `image_volumes`
+    paused: bool = False

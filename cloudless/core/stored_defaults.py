@@ -30,9 +30,9 @@ def kept(
         filled = replace(filled, disruption=replace(filled.disruption, lease_duration_ms=EARLIER_LEASE_MS))
     if KUBERNETES_KIND in filled.replica_annotations:
         earlier = kubernetes_upgrade.as_first_translated(metadata, filled, stored, stored_metadata or metadata)
-        return earlier or kubernetes_upgrade.with_stored_digest(filled, stored)
+        filled = earlier or kubernetes_upgrade.with_stored_digest(filled, stored)
     if COMPOSE_SERVICE not in metadata.labels:
-        return filled
+        return image_volumes.inherited(filled, stored)
     if image_volumes.keeps(stored):
         filled = image_volumes.with_keeping(filled, keep=True)
     return as_first_translated(filled, stored) or image_volumes.inherited(filled, stored)

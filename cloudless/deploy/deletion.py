@@ -2,24 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
-from cloudless.api import rpc
-from cloudless.api.v1 import control_pb2
-from cloudless.changes.finding import Reason
-from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.deploy.fabric import Fabric
-from cloudless.errors import FailedPrecondition
 
 if TYPE_CHECKING:
     from cloudless.manifest import Parsed
 
-_REPLACED: Final = "compose.cloudless.dev/replaced"  # an annotation that no stored spec has
 
-
-def check_manifests(fabric: Fabric, read: Parsed, *, consequence: str, erase_data: bool) -> None:
-    """Raises CloudlessError if the manifests name another's resource, or their deletion erases protected data."""
+def check_manifests(fabric: Fabric, read: Parsed, *, consequence: str) -> None:
+    """Raises CloudlessError if the manifests name another's resource."""
     from cloudless.changes import owners
     from cloudless.changes.change import Intent
     from cloudless.deploy import preview
@@ -33,21 +25,3 @@ def check_manifests(fabric: Fabric, read: Parsed, *, consequence: str, erase_dat
     preview.refuse(before, findings, read.documents, consequence)
     for finding in findings:
         fabric.note(finding.line())
-    if not erase_data:
-        keys = {manifest.key for manifest in read.manifests if COMPOSE_SERVICE in manifest.metadata.labels}
-        refuse_erasure(fabric, keys, consequence=consequence)
-
-
-def refuse_erasure(fabric: Fabric, keys: Collection[tuple[str, str]], *, consequence: str) -> None:
-    """Raises FailedPrecondition if deleting these Compose services would erase data. A deletion has no dry run, so this
-    tries an update that ends the same replicas."""
-    refused = []
-    for there in fabric.listed("Workload", keys, COMPOSE_SERVICE):
-        if (there.metadata.namespace, there.metadata.name) in keys:
-            request = control_pb2.ApplyWorkloadsRequest(dry_run=True)
-            request.workloads.add(metadata=there.metadata, spec=there.spec).spec.replica_annotations[_REPLACED] = "true"
-            outcomes = fabric.call(rpc.ApplyWorkloads, request).outcomes
-            refused += [outcome for outcome in outcomes if outcome.error_reason == Reason.DATA_AT_STAKE]
-    if refused:
-        message = "; ".join(f"workload/{outcome.name}: {outcome.error_message}" for outcome in refused)
-        raise FailedPrecondition(message + consequence, reason=refused[0].error_reason, remedy=refused[0].error_remedy)

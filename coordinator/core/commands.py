@@ -199,6 +199,15 @@ class StopWorkloads(Command):
 
 
 @quick_frozen
+class PauseWorkloads(Command):
+    """Freezes or thaws the replicas of workloads; see `workloads.core.stops.pause_workloads`."""
+
+    namespace: str = ""
+    names: tuple[str, ...] = ()
+    resume: bool = False
+
+
+@quick_frozen
 class ChangeSleep(Command):
     """Changes the sleep phase of workloads; see `workloads.sleep.state`."""
 

@@ -20,6 +20,7 @@ RECOUNTED_SCHEMA: Final = 12  # it stops no ready replica if the plan counted on
 REWORDED_SCHEMA: Final = 17  # it writes the reworded texts of some events and refusals
 REVISIONS_SCHEMA: Final = 18  # it prepares new generations, and remembers which revisions have failed
 OUTCOMES_SCHEMA: Final = 19  # it sizes a restored volume by its snapshot
+KEPT_FILES_SCHEMA: Final = 20  # it remembers the files of removed replicas, and the finished ones of removed nodes
 
 # The commands that form a cluster. `versions` relies on them, so it never blocks them.
 FOUNDATION: Final = frozenset({CreateToken, EnrollCoordinator, AnnounceCoordinator, RemoveCoordinator})

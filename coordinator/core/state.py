@@ -50,6 +50,7 @@ _INDEXES: Final = (
     "pending",
     "system_workloads",
     "near_workloads",
+    "workloads_with_files",
     "reserved",
     "first_token_end_ms",
     "subnets",
@@ -134,6 +135,7 @@ class State:
     pending: Map[WorkloadKey, int]  # the number of unplaced replicas; no zero entries
     system_workloads: Map[WorkloadKey, bool]  # the workloads of type system
     near_workloads: Map[WorkloadKey, bool]  # the workloads with required affinity or start dependencies
+    workloads_with_files: Map[WorkloadKey, bool]  # the workloads that have `kept_files`
     reserved: Map[str, ResourceAmounts]  # per node, the sum of the fragments of its replicas
     first_token_end_ms: int  # the earliest `expires_at_ms` of all tokens; a token's expiry never changes
     subnets: Map[int, str]  # the node that has each block of addresses (`core.overlay.subnets`)
@@ -169,6 +171,7 @@ class State:
             pending=Map(),
             system_workloads=Map(),
             near_workloads=Map(),
+            workloads_with_files=Map(),
             reserved=Map(),
             first_token_end_ms=NEVER_MS,
             subnets=Map(),
@@ -260,6 +263,7 @@ class State:
         key = (record.metadata.namespace, record.metadata.name)
         before = self.workloads.get(key)
         workloads, touched = self.workloads.set(key, record), Touched(key, self.touched_workloads)
+        with_files = _listed(self.workloads_with_files, key, bool(record.kept_files))
         if before is not None and before.spec is record.spec:  # the other indexes depend only on the spec
             # Only the labels of an owned workload are links.
             has_same_labels = before.metadata is record.metadata or not (
@@ -267,13 +271,16 @@ class State:
             )
             is_same = has_same_labels and before.history is record.history
             links = self.links if is_same else self.links.with_workload(record)
-            return replace(self, workloads=workloads, touched_workloads=touched, links=links)
+            return replace(
+                self, workloads=workloads, touched_workloads=touched, links=links, workloads_with_files=with_files
+            )
         return replace(
             self,
             workloads=workloads,
             links=self.links.with_workload(record),
             system_workloads=_listed(self.system_workloads, key, record.spec.type is WorkloadType.SYSTEM),
             near_workloads=_listed(self.near_workloads, key, awaits_other_workloads(record.spec)),
+            workloads_with_files=with_files,
             touched_workloads=touched,
         )
 
@@ -286,6 +293,7 @@ class State:
             links=self.links.updated(("Workload", *key)),
             system_workloads=_listed(self.system_workloads, key, False),
             near_workloads=_listed(self.near_workloads, key, False),
+            workloads_with_files=_listed(self.workloads_with_files, key, False),
             touched_workloads=Touched(key, self.touched_workloads),
         )
 
@@ -356,7 +364,7 @@ class State:
         key = (replica.namespace, replica.workload)
         by_workload = _add(self.replicas_by_workload, key, replica.id)
         if not replica.node_id:
-            pending = self.pending.set(key, self.pending.get(key, 0) + 1)
+            pending = self.pending if replica.finished else self.pending.set(key, self.pending.get(key, 0) + 1)
             return replace(self, replicas_by_workload=by_workload, pending=pending)
         used = resources.plus(self.reserved.get(replica.node_id, resources.NOTHING), replica.fragment)
         return replace(
@@ -374,6 +382,8 @@ class State:
         """Returns the state with the replica removed from the indexes."""
         key = (replica.namespace, replica.workload)
         by_workload = _discard(self.replicas_by_workload, key, replica.id)
+        if not replica.node_id and replica.finished:
+            return replace(self, replicas_by_workload=by_workload)
         if not replica.node_id:
             left = self.pending[key] - 1
             pending = self.pending.set(key, left) if left else self.pending.delete(key)
@@ -445,7 +455,8 @@ class State:
             assert replica.node_id in self.nodes, f"no such node: {replica}"
             assert replica.status.phase is not ReplicaPhase.PENDING, f"placed, yet pending: {replica}"
         else:
-            assert replica.status.phase is ReplicaPhase.PENDING, f"placed nowhere, yet not pending: {replica}"
+            is_pending = replica.status.phase is ReplicaPhase.PENDING
+            assert is_pending or replica.finished, f"placed nowhere, yet not pending: {replica}"
             assert not replica.stopping, f"placed nowhere and stopping: {replica}"
             assert replica.fragment == resources.NOTHING, f"placed nowhere, yet reserves: {replica}"
         if replica.status.phase is ReplicaPhase.LOST:

@@ -47,6 +47,7 @@ class StateBuilder:
         self._pending: dict[WorkloadKey, int] = {}
         self._system: dict[WorkloadKey, bool] = {}
         self._near: dict[WorkloadKey, bool] = {}
+        self._with_files: dict[WorkloadKey, bool] = {}
         self._reserved: dict[str, ResourceAmounts] = {}
         self._first_token_end_ms = NEVER_MS
         self._subnets: dict[int, str] = {}
@@ -69,6 +70,8 @@ class StateBuilder:
             self._system[key] = True
         if awaits_other_workloads(record.spec):
             self._near[key] = True
+        if record.kept_files:
+            self._with_files[key] = True
 
     def add_replica(self, replica: Replica) -> None:
         """Adds the replica, indexes it by workload and node, and counts it as pending or reserved."""
@@ -76,7 +79,8 @@ class StateBuilder:
         self._replicas[replica.id] = replica
         _add(self._by_workload, key, replica.id)
         if not node_id:
-            self._pending[key] = self._pending.get(key, 0) + 1
+            if not replica.finished:
+                self._pending[key] = self._pending.get(key, 0) + 1
             return
         _add(self._by_node, node_id, replica.id)
         if is_preempted(replica):
@@ -128,6 +132,7 @@ class StateBuilder:
             pending=Map(self._pending),
             system_workloads=Map(self._system),
             near_workloads=Map(self._near),
+            workloads_with_files=Map(self._with_files),
             reserved=Map(self._reserved),
             first_token_end_ms=self._first_token_end_ms,
             subnets=Map(self._subnets),

@@ -50,10 +50,11 @@ class AssignmentSigner:
         assignments: Iterable[Assignment],
         volumes: Iterable[AssignedVolume] = (),
         tasks: Iterable[VolumeTask] = (),
+        kept_files: Iterable[str] = (),
     ) -> session_pb2.SignedAssignments:
         """Signs the set that replaces the previous one. Send it after `config_maps.parts()`."""
         assignments = tuple(assignments)
-        listed = session_pb2.AssignmentList()
+        listed = session_pb2.AssignmentList(kept_files=kept_files)
         for volume in volumes:
             fill(volume, listed.volumes.add())
         for task in tasks:

@@ -44,6 +44,7 @@ from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.volumes.core.inventory import assigned_volumes
 from cloudless.coordinator.volumes.core.tasks import assigned_tasks
 from cloudless.coordinator.workloads.core.assignments import assignments_for
+from cloudless.coordinator.workloads.core.kept_files import kept_on
 from cloudless.core.model import AssignedVolume, Assignment, DeviceClass, Node, NodeUsage
 from cloudless.core.storage.generations import NODE_OLDER
 from cloudless.core.storage.volume_tasks import VolumeTask
@@ -145,6 +146,7 @@ class AgentSession:
         self._assignments: tuple[Assignment, ...] | None = None
         self._volumes: tuple[AssignedVolume, ...] = ()
         self._volume_tasks: tuple[VolumeTask, ...] = ()
+        self._kept_files: tuple[str, ...] = ()
         self._assignment_signer = AssignmentSigner(signer, node_id, clock, patches=hello.assignment_patches)
         self._map_view = None if maps is None else MapView(maps, node_id)
         self._catalogue: CatalogueView | None = None  # None: the agent did not request it
@@ -487,7 +489,9 @@ class AgentSession:
         assignments = () if theirs else assignments_for(snapshot.state, self.node_id)
         volumes = () if theirs else assigned_volumes(snapshot.state, self.node_id)
         tasks = () if theirs else assigned_tasks(snapshot.state, self.node_id)
-        if assignments == self._assignments and volumes == self._volumes and tasks == self._volume_tasks:
+        kept = () if theirs else kept_on(snapshot.state, self.node_id)
+        sent = self._assignments, self._volumes, self._volume_tasks, self._kept_files
+        if (assignments, volumes, tasks, kept) == sent:
             return
         if view := self._catalogue:
             known = {assignment.replica_id for assignment in self._assignments or ()}
@@ -505,13 +509,13 @@ class AgentSession:
             now=assignments,
             traceparent_at=self._store.traceparent,
         ) as traceparents:
-            granted = self._assignment_signer.grant(snapshot.index, assignments, volumes, tasks)
+            granted = self._assignment_signer.grant(snapshot.index, assignments, volumes, tasks, kept)
             for part in self._assignment_signer.config_maps.parts():
                 await self._send(config_map_part=part)
             await self._send(signed_assignments=granted, traceparents=traceparents)
         if tasks and tasks != self._volume_tasks:
             self._generation.data_is_copied()
-        self._assignments, self._volumes, self._volume_tasks = assignments, volumes, tasks
+        self._assignments, self._volumes, self._volume_tasks, self._kept_files = assignments, volumes, tasks, kept
         ASSIGNMENT_SETS.inc()
         log.debug("session.assigned", node=self.node_id, revision=snapshot.index, replicas=len(assignments))
 

@@ -17,9 +17,11 @@ from cloudless.aio.clock import Clock
 from cloudless.api.v1 import service_pb2, session_pb2, types_pb2
 from cloudless.api.v1.convert import from_proto
 from cloudless.coordinator.access.core.policy.signing import refusals
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import RecordEvent, ReportedReplica, ReportNode, ReportReplicas, ReportVolumes
 from cloudless.coordinator.core.health.liveness import changed_reports
 from cloudless.coordinator.core.health.records import SKEW_STEP_MS, recordable, skew_to_record, with_health
+from cloudless.coordinator.core.schemas import KEPT_FILES_SCHEMA
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.core import port_reports, subnets
 from cloudless.coordinator.sessions.egress_events import EgressDenials
@@ -29,6 +31,7 @@ from cloudless.coordinator.sessions.tracing import reporting
 from cloudless.coordinator.sessions.volume_recorder import VolumeRecorder
 from cloudless.coordinator.store.store import Store
 from cloudless.core.model import DeviceInfo, NodeState, NodeUsage, ReplicaStatus, Severity
+from cloudless.core.replacing import replace
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound, PermissionDenied, Unavailable
 from cloudless.observe.replica_text import masked_status
 
@@ -134,7 +137,7 @@ class StatusRecorder:
                     replica.id, state.spec_of(replica), from_proto(observation.status, ReplicaStatus)
                 )
                 self._latest[replica.id] = self._reports[replica.id] = ReportedReplica(
-                    replica.id, status, observation.gone
+                    replica.id, _storable(state, status), observation.gone
                 )
                 self._sizes[replica.id] = observation.ByteSize()
                 if observation.HasField("traceparent"):
@@ -404,6 +407,14 @@ class StatusRecorder:
                 await self._store.propose(command, actor=f"node/{self._node_id}")
         except TimeoutError:
             raise Unavailable("the report was not committed in time", reason="NotRecordedInTime") from None
+
+
+def _storable(state: State, status: ReplicaStatus) -> ReplicaStatus:
+    """Returns the status without the fields that a coordinator of the last release would drop."""
+    if versions.schema_of_all(state) >= KEPT_FILES_SCHEMA:
+        return status
+    containers = (replace(container, wrote_files=False, has_image_volumes=False) for container in status.containers)
+    return replace(status, containers=tuple(containers))
 
 
 def _device(message: types_pb2.DeviceInfo) -> DeviceInfo:

@@ -76,8 +76,7 @@ def run(
     A deleted replica stops gracefully, and its workload replaces it.
 
     Deleting a volume destroys its data. Volumes in manifests, and those of deleted workloads, are kept unless --volumes
-    is given. If a service of a Compose file has data in a volume that is not persistent, -f needs --volumes or
-    --erase-data.
+    is given. A workload or replica with data in a volume that is not persistent needs --volumes or --erase-data.
 
     A Node or Namespace manifest deletes nothing: the node remains a member, and the resources left in the namespace are
     listed and kept.
@@ -101,7 +100,7 @@ def run(
         found = manifests.read_all(
             app, files, recursive=recursive, compose=compose, build=dag_image, consequence=_NOTHING
         )
-        check_manifests(app.fabric, found, consequence=_NOTHING, erase_data=volumes or erase_data)
+        check_manifests(app.fabric, found, consequence=_NOTHING)
         superseded = leftovers.superseded(app.fabric, found, keep_used=False)
         for orphan in leftovers.orphans_of(app.fabric, found, app.fabric.are_two_directories):
             app.note(compose_apps.orphan_warning(orphan))
@@ -123,10 +122,14 @@ def run(
         app,
         force=force,
         allow_wider=allow_wider,
+        erase_data=volumes or erase_data,
         ignore_not_found=ignore_not_found or many,
         notes=planned.destroyed,
     )
-    code = remove(planned.others)
+    # Workloads go first, so that one whose deletion is refused keeps what it needs.
+    first = [target for target in planned.others if target[0] is WORKLOAD]
+    code = remove(first, stop_at=Reason.DATA_AT_STAKE)
+    code = remove([target for target in planned.others if target not in first]) or code
     if planned.volumes:
         code = remove(planned.volumes) or code
     for key in superseded:
@@ -191,16 +194,20 @@ def delete_all(
     ignore_not_found: bool,
     notes: Callable[[Target], Iterable[str]],
     allow_wider: bool = False,
+    erase_data: bool = False,
+    stop_at: str = "",
 ) -> int:
-    """Deletes the targets concurrently and prints each result. Returns the first failure's exit status, or 0."""
+    """Deletes the targets concurrently and prints each result. Returns the first failure's exit status, or 0. Exits
+    afterwards if a failure has the reason `stop_at`."""
+    consents = {"ProxyConfig": allow_wider, "Workload": erase_data, "Replica": erase_data, "App": erase_data}
     jobs = []
     for resource, namespace, name in chosen:
         if resource.delete is None:
             raise usage(f"{resource.plural} cannot be deleted")
-        insists = allow_wider if resource.kind.name == "ProxyConfig" else force
-        jobs.append(partial(resource.delete, app, namespace, name, insists))
+        jobs.append(partial(resource.delete, app, namespace, name, consents.get(resource.kind.name, force)))
     code = deleted = 0
-    for target, outcome in zip(chosen, gather(jobs), strict=True):
+    outcomes = list(gather(jobs))
+    for target, outcome in zip(chosen, outcomes, strict=True):
         resource, _, name = target
         if isinstance(outcome, CloudlessError):
             if not (isinstance(outcome, NotFound) and ignore_not_found):
@@ -214,4 +221,6 @@ def delete_all(
                 app.note(line)
     if len(jobs) > LINES_MAX:
         app.print(f"{deleted} deleted")
+    if stop_at and any(isinstance(outcome, CloudlessError) and outcome.reason == stop_at for outcome in outcomes):
+        raise typer.Exit(code)
     return code

@@ -44,7 +44,7 @@ def standard(
         data=data,
         watch=stub.watch(),
         stub=stub,
-        delete=lambda app, namespace, name, _force: stub.delete(app, namespace, name),
+        delete=stub.delete,
         to_manifest=partial(to_manifest, kind),
     )
 

@@ -96,9 +96,12 @@ class Stub:
         request = method.request(metadata=metadata, spec=item.spec, expected_revision=item.revision)
         method(app.client, request)
 
-    def delete(self, app: App, namespace: str, name: str) -> None:
+    def delete(self, app: App, namespace: str, name: str, erase_data: bool = False) -> None:
         method = self._method("Delete")
-        method(app.client, self._named(method, namespace, name))
+        request = self._named(method, namespace, name)
+        if erase_data and hasattr(request, "erase_data"):
+            request.erase_data = True
+        method(app.client, request)
 
     def watch(self) -> Watch | None:
         """Returns the `Watch` that describes the kind's watch RPC, or None if it has none."""

@@ -17,7 +17,9 @@ from cloudless.agent.runtime.containerd.client import Client
 from cloudless.agent.runtime.containerd.oci import cgroups, spec
 from cloudless.agent.runtime.containerd.oci.missing_capability import last_output, missing_capability
 from cloudless.agent.runtime.containerd.tasks import Tasks
+from cloudless.agent.runtime.written_files import has_own_files, is_unwritten
 from cloudless.agent.runtime_api import ContainerView, ReplicaVolume
+from cloudless.core.containers.temporary_paths import is_temporary
 from cloudless.errors import FailedPrecondition, NotFound
 
 log = structlog.get_logger(__name__)
@@ -141,7 +143,13 @@ class Containers:
         on the replica does not block the listing of others."""
         view = await self._observe(record, task)
         volumes = _volumes(record, view.replica_id) if view is not None else ()
-        return replace(view, volumes=volumes) if view is not None and volumes else view
+        if view is None or not volumes:
+            return view
+        return replace(
+            view,
+            volumes=volumes,
+            has_image_volumes=any(volume.of_image and not is_temporary(volume.path) for volume in volumes),
+        )
 
     async def _observe(
         self, record: containers_pb2.Container, task: process_pb2.Process | None
@@ -175,15 +183,33 @@ class Containers:
             written: Mapping[str, str] = record.labels
             if labels.read_exit(written) is None:
                 ended = await self._end_of(record.id, task)
-                written = {**written, **labels.exit_labels(ended)}
+                more = labels.exit_labels(ended) | ({labels.WROTE_FILES: "true"} if await self._wrote(record) else {})
+                written = {**written, **more}
                 if settle:
-                    await self._settle(record.id, ended)
+                    await self._settle(record.id, ended, more)
                     if ended.code and not ended.oom_killed:
                         written = {**written, **await self._diagnose(record)}
             elif settle:
                 await self._tasks.delete_task(record.id)
             return labels.container_view(written)
         return labels.container_view(record.labels, pid=task.pid)
+
+    async def layer(self, record: containers_pb2.Container) -> Path | None:
+        """Returns the directory of the container's writable layer, or None if it has none."""
+        upper = record.labels.get(labels.UPPER)
+        return Path(upper) if upper else await self._tasks.layer(record.snapshotter, record.snapshot_key)
+
+    async def _wrote(self, record: containers_pb2.Container) -> bool:
+        """Returns whether the container has files of its own in its layer or in a VOLUME of its image."""
+        layer = await self.layer(record)
+        mounts = {mount["destination"] for mount in json.loads(record.spec.value or "{}").get("mounts", ())}
+        volumes = [volume for volume in _volumes(record, record.labels[labels.REPLICA]) if volume.of_image]
+
+        def examine() -> bool:
+            in_layer = layer is not None and has_own_files(layer, mount_points=mounts)
+            return in_layer or not all(is_temporary(volume.path) or is_unwritten(volume) for volume in volumes)
+
+        return await asyncio.to_thread(examine)
 
     async def _diagnose(self, record: containers_pb2.Container) -> dict[str, str]:
         """Records the capability that a failed container seems to have lacked, and returns the new labels."""
@@ -205,10 +231,10 @@ class Containers:
             oom_killed=task.exit_status != 0 and (kills > 0 or container_id in self._oom),
         )
 
-    async def _settle(self, container_id: str, ended: labels.Exit) -> None:
+    async def _settle(self, container_id: str, ended: labels.Exit, written: Mapping[str, str]) -> None:
         """Records a task's exit, then deletes the task. Its shim then exits, its output is complete, and the record
         survives a reboot. If interrupted, this is repeated at the next observation."""
-        await self._tasks.add_labels(container_id, labels.exit_labels(ended))
+        await self._tasks.add_labels(container_id, written)
         await self._tasks.delete_task(container_id)
         replica, name = self._names.get(container_id, ("", ""))
         log.info("container.exited", replica=replica, container=name, exit_code=ended.code, oom_killed=ended.oom_killed)

@@ -122,21 +122,27 @@ def features(
         _feature(f"containerd.{name}-limit", name in host.controllers, f"cgroup v{version}", lacks.format(name))
         for name in ("cpu", "memory", "pids")
     ]
-    no_limits, no_volumes = storage.why_no_limits(), filesystems.why_unavailable()
+    no_limits, no_mounts, is_plain = storage.why_no_limits(), filesystems.why_unavailable(), filesystems.uses_plain()
+    no_volumes = "" if is_plain else no_mounts
+    kept_in = (
+        "directories without size limits" if is_plain else f"{' and '.join(filesystems.available())} on loop devices"
+    )
     held = f"measured periodically: {no_limits}" if no_limits else "ext4 on loop devices"
     found += [
         Feature("containerd.volumes", True, "per-replica directories"),
         Feature("containerd.volume-files", True, "from the manifest and from secrets"),
         Feature("containerd.secret-variables", True, "from memory"),
         Feature("containerd.volume-from-image", True, "copied at the first start"),
-        _unless(filesystems.FEATURE, no_volumes, f"{' and '.join(filesystems.available())} on loop devices"),
+        _unless(filesystems.FEATURE, no_volumes, kept_in),
         _unless(volume_tasks.SYNC_FEATURE, no_volumes or _why_no_snapshots(), "from node to node"),
-        _unless(volume_locations.FEATURE, no_volumes, "directories and other disks"),
+        _unless(volume_locations.FEATURE, no_mounts, "directories and other disks"),
         *(
             _unless(name, shares.why_unavailable(kind), "with the kernel's client")
             for kind, name in volume_locations.SHARE_FEATURES.items()
         ),
-        _unless(thin.FEATURE, filesystems.why_no_pool(), "in a shared XFS pool"),
+        Feature(thin.FEATURE, True, kept_in)
+        if is_plain
+        else _unless(thin.FEATURE, filesystems.why_no_pool(), "in a shared XFS pool"),
         _unless(volume_tasks.FEATURE, no_volumes or _why_no_snapshots(), "into S3 buckets"),
         _unless(volume_tasks.CHECK_FEATURE, no_volumes or _why_no_snapshots(), "of a sample"),
         _unless(volume_tasks.LOCAL_FEATURE, no_volumes or _why_no_local_snapshots(), "on this node alone"),

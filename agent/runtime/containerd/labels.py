@@ -39,6 +39,9 @@ _FINISHED_AT_MS = _PREFIX + "finished-at-ms"
 _EXIT_CODE = _PREFIX + "exit-code"
 _OOM_KILLED = _PREFIX + "oom-killed"
 MISSING_CAPABILITY = _PREFIX + "missing-capability"
+UPPER = _PREFIX + "upper"  # the directory of the writable layer, if that is not its snapshot's
+WROTE_FILES = _PREFIX + "wrote-files"
+IMAGE_VOLUMES = _PREFIX + "image-volumes"
 
 FILTER = f'labels."{REPLICA}"'  # containerd's filter syntax: everything that has the label
 # The exit code of a container whose exit was never observed, as after a power cut.
@@ -228,6 +231,7 @@ def container_view(labels: Mapping[str, str], *, pid: int | None = None, startin
         image_digest=labels.get(_IMAGE_DIGEST, ""),
         tag_digest=labels.get(TAG_DIGEST, ""),
         image_port=_integer(labels, IMAGE_PORT),
+        has_image_volumes=IMAGE_VOLUMES in labels,
     )
     if pid is not None:
         return dataclasses.replace(
@@ -247,6 +251,7 @@ def container_view(labels: Mapping[str, str], *, pid: int | None = None, startin
         exit_code=ended.code,
         oom_killed=ended.oom_killed,
         missing_capability=labels.get(MISSING_CAPABILITY, ""),
+        wrote_files=WROTE_FILES in labels,
         started_at_ms=started,
         finished_at_ms=max(started, ended.finished_at_ms),
     )

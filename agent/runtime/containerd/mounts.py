@@ -42,7 +42,7 @@ class Mounter:
         self, sandbox: Sandbox, container: Container, facts: ReplicaFacts, *, owner: int
     ) -> ContainerStorage:
         """Prepares ephemeral volumes (keeping their contents) and the sources of `copyFrom`. A writable layer with a
-        limit starts empty for this attempt. Raises FailedPrecondition."""
+        limit starts empty, unless the sandbox keeps its layers. Raises FailedPrecondition."""
         replica, volumes = sandbox.replica_id, {}
         files = FileMounts(self._storage, sandbox, container, facts, owner=owner)
         mounted = sources.mounted_volumes(sandbox, container)
@@ -65,7 +65,9 @@ class Mounter:
                     await asyncio.to_thread(_give_to_group, volumes[volume.name], owner + group)
         layer = None
         if limit := container.resources.limits.storage_bytes:
-            layer = await asyncio.to_thread(self._storage.layer, replica, container.name, size_bytes=limit)
+            layer = await asyncio.to_thread(
+                self._storage.layer, replica, container.name, size_bytes=limit, keep=sandbox.keeps_layers
+            )
         return ContainerStorage(volumes, layer)
 
     async def step_volume(self, sandbox: Sandbox, *, owner: int) -> Path:

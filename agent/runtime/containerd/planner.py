@@ -22,7 +22,7 @@ from cloudless.agent.runtime.containerd.sandbox.sandboxes import Sandboxes
 from cloudless.agent.runtime.containerd.secret_env import Process, SecretWrapper, with_secrets
 from cloudless.agent.runtime.containerd.tasks import Plan
 from cloudless.agent.runtime.containerd.volumes import host_paths
-from cloudless.agent.runtime.containerd.volumes.image_volumes import with_kept
+from cloudless.agent.runtime.containerd.volumes.image_volumes import request_lasting, with_kept
 from cloudless.agent.runtime.containerd.volumes.replica_secrets import ReplicaSecrets
 from cloudless.agent.runtime.containerd.volumes.rootfs import RootFilesystem
 from cloudless.agent.runtime.containerd.volumes.storage import VARIABLES, Storage
@@ -35,6 +35,7 @@ from cloudless.aio.clock import Clock
 from cloudless.config import RuntimeConfig
 from cloudless.core.containers.downward import NodeFacts, ReplicaFacts
 from cloudless.core.containers.image_port import choose_port
+from cloudless.core.containers.temporary_paths import is_temporary
 from cloudless.core.rules import security as security_rules
 from cloudless.core.rules.file import is_file_volume
 from cloudless.core.rules.volume import mount_target, root_mount
@@ -139,6 +140,9 @@ class Planner:
             prepared.shared,
         )
         container = with_kept(image.config, sandbox.spec, resolved.container)
+        # A container of an earlier release may have written to a directory there, which a volume would hide.
+        if sandbox.requests_volumes and not self.storage.has_image_volumes(sandbox.replica_id, container.name):
+            request_lasting(image.config, container)
         storage = await self._with_persistent(storage, sandbox, container, images, image)
         storage = await self.mounter.with_image_volumes(storage, sandbox, container, image.config, owner=owner)
         of_host = await self._host_paths(sandbox, container)
@@ -244,6 +248,10 @@ class Planner:
         )
         if port := choose_port(image.config.get("ExposedPorts")):
             written[labels.IMAGE_PORT] = str(port)
+        if not all(map(is_temporary, storage.image_volumes)):
+            written[labels.IMAGE_VOLUMES] = "true"
+        if storage.layer is not None:
+            written[labels.UPPER] = str(storage.layer / "upper")
         if container.health_check is not None:
             written |= labels.health_check_labels(health_checks.of_image(image.config))
         return Plan(
@@ -261,6 +269,7 @@ class Planner:
             users=provided.users,
             secrets=storage.secrets,
             stdin=container.stdin,
+            image_digest=image.digest,
         )
 
     async def prepare_account(self, sandbox: Sandbox) -> dict[str, Path]:

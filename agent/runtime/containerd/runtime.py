@@ -38,6 +38,7 @@ from cloudless.agent.runtime.containerd.events import subscribe
 from cloudless.agent.runtime.containerd.execs import ContainerdExec
 from cloudless.agent.runtime.containerd.image_store.image_service import ImageService
 from cloudless.agent.runtime.containerd.image_store.images import ImageStore, this_platform
+from cloudless.agent.runtime.containerd.kept_layers import KeptLayers
 from cloudless.agent.runtime.containerd.oci import apparmor, spec
 from cloudless.agent.runtime.containerd.oci.exec_users import read_account_file, with_user
 from cloudless.agent.runtime.containerd.persistent_volumes import PersistentVolumes
@@ -47,7 +48,7 @@ from cloudless.agent.runtime.containerd.plans import signal_number, user_of
 from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Directories
 from cloudless.agent.runtime.containerd.sandbox.sandboxes import Sandboxes
 from cloudless.agent.runtime.containerd.secret_env import Process
-from cloudless.agent.runtime.containerd.tasks import Tasks
+from cloudless.agent.runtime.containerd.tasks import KeptLayer, Plan, Tasks
 from cloudless.agent.runtime.containerd.volumes.replica_secrets import ReplicaSecrets
 from cloudless.agent.runtime.containerd.volumes.storage import Storage
 from cloudless.agent.runtime.disk_use import measure
@@ -100,6 +101,7 @@ class _Connection:
     client: Client
     tasks: Tasks
     containers: Containers
+    layers: KeptLayers
     images: ImageService
 
 
@@ -170,6 +172,7 @@ class ContainerdRuntime:
             app_armor=self._app_armor,
         )
         self._processes: dict[str, Process] = {}  # by container id
+        self._set_aside: set[str] = set()  # the ids of the files that `Storage` may keep
         self._listeners: set[asyncio.Task[Any]] = set()
         self._abandoned: AbandonedFifos | None = None
         self._connection: _Connection | None = None
@@ -199,18 +202,22 @@ class ContainerdRuntime:
             self._abandoned = await asyncio.to_thread(AbandonedFifos, self._folders.fifos)
             asyncio.get_running_loop().call_later(_SHIM_OPEN_TIMEOUT_S, self._abandoned.close)
             records = await list_records(client)
+            tasks = Tasks(client, snapshotter=images.snapshotter)
+            layers = KeptLayers(client, tasks)
+            await layers.load()
+            self._set_aside = await asyncio.to_thread(self._storage.kept)
             await self._sandboxes.adopt(records)
         except BaseException:
             await client.close()
             raise
         self._processes.clear()
-        tasks = Tasks(client, snapshotter=images.snapshotter)
         self._connection = _Connection(
             client,
             tasks,
             Containers(
                 tasks, records, cgroup_prefix=self._config.cgroup_prefix, lock=self._lock, log_of=self._folders.log
             ),
+            layers,
             ImageService(
                 client,
                 images,
@@ -300,20 +307,45 @@ class ContainerdRuntime:
 
     async def remove_sandbox(self, replica_id: str) -> None:
         """Removes the replica's containers, storage and sandbox, and does nothing for an unknown replica."""
-        client = self._client
+        self._connected()
         async with self._lock(replica_id):
             if replica_id not in self._sandboxes:
                 return
-            own = labels.sandbox_id(replica_id)
-            mine = [record for record in await list_records(client, replica_id) if record.id != own]
-            await asyncio.gather(*(self._tasks.remove(record.id) for record in mine))
-            for record in mine:
-                self._containers.forget(record.id)
-                self._processes.pop(record.id, None)
-                self._planner.secret_wrapper.forget(record.id)
-            await self._images.store.mark_released(record.image for record in mine)
+            await self._remove_containers(replica_id)
             await self._planner.release(replica_id)
             await self._sandboxes.remove(self._tasks, replica_id)
+
+    async def _remove_containers(self, replica_id: str, *, files_id: str = "") -> None:
+        """Kills and removes the replica's containers. With `files_id`, their layers are kept under it."""
+
+        async def remove(record: containers_pb2.Container) -> None:
+            is_kept = files_id and labels.CONTAINER in record.labels
+            await self._tasks.remove(record.id, kept=await self._layers.keep(files_id, record) if is_kept else None)
+            self._containers.forget(record.id)
+            self._processes.pop(record.id, None)
+            self._planner.secret_wrapper.forget(record.id)
+
+        own = labels.sandbox_id(replica_id)
+        mine = [record for record in await list_records(self._client, replica_id) if record.id != own]
+        await asyncio.gather(*map(remove, mine))
+        await self._images.store.mark_released(record.image for record in mine)
+
+    async def set_files_aside(self, replica_id: str, files_id: str) -> None:
+        async with self._lock(replica_id):
+            if replica_id in self._sandboxes:
+                self._set_aside.add(labels.check_replica_id(files_id))
+                await self._remove_containers(replica_id, files_id=files_id)
+                await self._planner.mounter.forget(replica_id)
+                await asyncio.to_thread(self._storage.set_aside, replica_id, files_id)
+
+    def kept_files(self) -> frozenset[str]:
+        return frozenset(self._set_aside | self._layers.ids()) if self._connection else frozenset()
+
+    async def discard_files(self, files_id: str) -> None:
+        await self._layers.discard(files_id)
+        if files_id in self._set_aside:
+            await asyncio.to_thread(self._storage.discard, files_id)
+            self._set_aside.discard(files_id)
 
     async def processes(self, replica_id: str) -> Sequence[int]:
         """Returns the pids at the roots of the process trees of the replica's running containers."""
@@ -405,8 +437,10 @@ class ContainerdRuntime:
 
     async def disk_use(self, replica_id: str) -> Sequence[DiskUse]:
         """Measures the replica's storage directory and the writable layers of its containers."""
-        layers = [await self._tasks.layer(record) for record in await list_records(self._client, replica_id)]
-        return await asyncio.to_thread(measure, [self._storage.directory(replica_id), *filter(None, layers)])
+        own = self._storage.directory(replica_id)
+        layers = [await self._containers.layer(record) for record in await list_records(self._client, replica_id)]
+        apart = (layer for layer in layers if layer is not None and not layer.is_relative_to(own))
+        return await asyncio.to_thread(measure, [own, *apart])
 
     async def over_limit(self, sandbox: Sandbox) -> str:
         """Returns which storage limit the replica has exceeded, or an empty string."""
@@ -522,6 +556,10 @@ class ContainerdRuntime:
         return self._connected().containers
 
     @property
+    def _layers(self) -> KeptLayers:
+        return self._connected().layers
+
+    @property
     def _images(self) -> ImageService:
         return self._connected().images
 
@@ -554,10 +592,12 @@ class ContainerdRuntime:
     async def _start(self, sandbox: Sandbox, container: Container, container_id: str, attempt: int) -> ContainerView:
         """Starts the container's attempt and returns its view, or the existing one if it already ran."""
         present = await self._containers.present(container_id)
-        if present is not None and present.state is ContainerState.CREATED:
-            await self._tasks.remove(container_id)  # an interrupted start
-        elif present is not None and (present.state is ContainerState.RUNNING or present.attempt >= attempt):
+        is_interrupted = present is not None and present.state is ContainerState.CREATED
+        if present and not is_interrupted and (present.state is ContainerState.RUNNING or present.attempt >= attempt):
             return present
+        kept = await self._earlier_files(sandbox, container.name, has_record=present is not None)
+        if is_interrupted:
+            await self._tasks.remove(container_id, kept=kept)
         self._containers.add(container_id, sandbox.replica_id, container.name)
         if not apparmor.why_unavailable():
             await self._refresh_host()
@@ -575,6 +615,7 @@ class ContainerdRuntime:
                 await self._images.manager.verify(container.image, image.target, sandbox.signatures)
             await images.touch(image.name, now_ms=self._clock.now_ms())
             plan, process = await self._planner.plan(sandbox, prepared, images, image, attempt=attempt)
+            plan = await self._with_layer(plan, kept)
             if reported := await pins.to_report(image.name, image.target, digest):
                 plan = replace(plan, labels={**plan.labels, labels.TAG_DIGEST: reported})
             try:
@@ -592,6 +633,25 @@ class ContainerdRuntime:
             image=image.digest,
         )
         return labels.container_view(plan.labels, pid=pid)
+
+    async def _earlier_files(self, sandbox: Sandbox, container: str, *, has_record: bool) -> KeptLayer | None:
+        """Takes over the files of the replica's predecessor, and returns the layer that the container continues on."""
+        replica, files_id = sandbox.replica_id, sandbox.files_id or sandbox.replica_id
+        if files_id in self._set_aside:
+            await asyncio.to_thread(self._storage.take_over, replica, files_id)
+        if not sandbox.keeps_layers:
+            return None
+        if has_record:
+            return await self._layers.keep(files_id, await self._containers.record(replica, container))
+        return self._layers.find(files_id, container)
+
+    async def _with_layer(self, plan: Plan, kept: KeptLayer | None) -> Plan:
+        """Returns the plan on the kept layer, with a label that locates it if its snapshot does not."""
+        plan = replace(plan, kept=kept)
+        if kept is None or kept.key == plan.snapshot_key:
+            return plan
+        upper = await self._tasks.layer(kept.snapshotter, kept.key)
+        return replace(plan, labels={labels.UPPER: str(upper or ""), **plan.labels})
 
     def _lock(self, replica_id: str) -> asyncio.Lock:
         return self._locks.setdefault(replica_id, asyncio.Lock())

@@ -56,6 +56,7 @@ SPEC_TYPE = "types.containerd.io/opencontainers/runtime-spec/1/Spec"
 PROCESS_TYPE = "types.containerd.io/opencontainers/runtime-spec/1/Process"
 _OPTIONS_TYPE = "containerd.runc.v1.Options"
 RUNTIME = "io.containerd.runc.v2"
+_OVERLAY = "overlayfs"
 _SHIM_SOCKETS = Path("/run/containerd/s")  # compiled into the shim
 _KILL_WAIT_S = 30.0
 _CLEANUP_ROUNDS, _CLEANUP_ROUND_S = 50, 0.1
@@ -69,6 +70,15 @@ _NOT_FOUND = re.compile(r"executable file not found|no such file or directory|no
 _NOT_EXECUTABLE = re.compile(r"permission denied|is a directory")
 START_FAILED = "StartFailed"
 _FAILURE_PREFIX = re.compile(r"^.*(OCI runtime \w+ failed: )(runc create failed: )?")
+
+
+@dataclass(frozen=True, slots=True)
+class KeptLayer:
+    """Describes the snapshot with the files that a container wrote in earlier attempts."""
+
+    snapshotter: str
+    key: str
+    image_digest: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,9 +97,16 @@ class Plan:
     users: UserNamespace | None = None  # None: the host's user namespace
     secrets: Mapping[str, str] = field(default_factory=dict, repr=False)  # secret variables, which no spec contains
     stdin: bool = False  # keep stdin open
+    kept: KeptLayer | None = None  # None: it starts with the image's files alone
+    image_digest: str = ""
 
     @property
     def snapshot_key(self) -> str:
+        """Returns the key of its snapshot. If the tag has another image now, an overlay gets a new snapshot for the
+        image's layers, below the kept files."""
+        kept = self.kept
+        if kept is not None and (kept.image_digest == self.image_digest or kept.snapshotter != _OVERLAY):
+            return kept.key
         return f"{self.container_id}-{self.attempt}"
 
 
@@ -124,7 +141,7 @@ class Tasks:
             with tracing.span(tracer, "runtime.start"):
                 return int((await self._client.call(self._client.tasks.Start, start, timeout=TASK_TIMEOUT_S)).pid)
         except BaseException as error:
-            await self._give_up(plan.container_id)
+            await self._give_up(plan)
             if isinstance(error, Internal):
                 raise start_failure(error.message) from None
             if isinstance(error, NotFound):  # the parent snapshot is missing: the image was deleted meanwhile
@@ -176,8 +193,8 @@ class Tasks:
         with contextlib.suppress(NotFound):
             await self._client.call(self._client.tasks.Delete, request, timeout=TASK_TIMEOUT_S)
 
-    async def remove(self, container_id: str) -> None:
-        """Kills and deletes task, record and snapshot. Idempotent."""
+    async def remove(self, container_id: str, *, kept: KeptLayer | None = None) -> None:
+        """Kills and deletes task, record and snapshot, unless that is `kept`. Idempotent."""
         task = await self.process(container_id)
         if task is not None:
             if task.status != process_pb2.STOPPED:
@@ -190,7 +207,7 @@ class Tasks:
         with contextlib.suppress(NotFound):
             request = containers_pb2.DeleteContainerRequest(id=container_id)
             await self._client.call(self._client.containers.Delete, request)
-        if record.snapshot_key:
+        if record.snapshot_key not in ("", kept and kept.key):
             await self.remove_snapshot(record.snapshotter, record.snapshot_key)
         # A killed shim leaves its socket behind, and containerd does not remove it.
         await asyncio.to_thread(self._shim_socket(container_id).unlink, missing_ok=True)
@@ -201,13 +218,18 @@ class Tasks:
         name = "/".join((self._client.address, self._client.namespace, container_id))
         return _SHIM_SOCKETS / hashlib.sha256(name.encode()).hexdigest()
 
-    async def layer(self, record: containers_pb2.Container) -> Path | None:
-        """Returns the directory of the container's writable layer; None if it has none, or it is a block device."""
-        if not record.snapshot_key:
-            return None
-        request = snapshots_pb2.MountsRequest(snapshotter=record.snapshotter, key=record.snapshot_key)
-        answer: Any = await self._client.call(self._client.snapshots.Mounts, request)
-        return next(map(Path, own_folders(answer.mounts)), None)
+    async def layer(self, snapshotter: str, key: str) -> Path | None:
+        """Returns the directory of a snapshot's own files; None if there is none, or it is a block device."""
+        return next(map(Path, own_folders(await self._mounts(snapshotter, key))), None) if key else None
+
+    async def _mounts(self, snapshotter: str, key: str) -> Sequence[types_pb2.Mount]:
+        """Returns the mounts of a snapshot; none if it does not exist."""
+        request = snapshots_pb2.MountsRequest(snapshotter=snapshotter, key=key)
+        try:
+            answer: Any = await self._client.call(self._client.snapshots.Mounts, request)
+        except NotFound:
+            return ()
+        return list(answer.mounts)
 
     async def remove_snapshot(self, snapshotter: str, key: str) -> None:
         request = snapshots_pb2.RemoveSnapshotRequest(snapshotter=snapshotter, key=key)
@@ -233,12 +255,14 @@ class Tasks:
             update = containers_pb2.UpdateContainerRequest(container=container)
             update.update_mask.paths.extend(("labels", "image", "spec", "snapshotkey"))
             await self._client.call(self._client.containers.Update, update)
-            if earlier is not None and earlier.snapshot_key not in ("", plan.snapshot_key):
+            if earlier is not None and earlier.snapshot_key not in ("", plan.snapshot_key, plan.kept and plan.kept.key):
                 await self.remove_snapshot(earlier.snapshotter, earlier.snapshot_key)
 
-    async def _prepare(self, plan: Plan) -> Sequence[types_pb2.Mount]:
-        """Creates the container's snapshot, seeds its volumes from it, and returns the mounts of its root file
-        system."""
+    async def _snapshot(self, plan: Plan) -> Sequence[types_pb2.Mount]:
+        """Returns the mounts of the container's snapshot, which is created unless it is the kept one."""
+        kept = await self._mounts(plan.kept.snapshotter, plan.kept.key) if plan.kept else ()
+        if kept and plan.kept and plan.kept.key == plan.snapshot_key:
+            return kept
         request = snapshots_pb2.PrepareSnapshotRequest(
             snapshotter=self._snapshotter, key=plan.snapshot_key, parent=plan.chain_id
         )
@@ -247,7 +271,14 @@ class Tasks:
         except AlreadyExists:  # left by an interrupted start, so nothing ran on it
             await self.remove_snapshot(self._snapshotter, plan.snapshot_key)
             answer = await self._client.call(self._client.snapshots.Prepare, request)
-        mounts: Sequence[Any] = answer.mounts
+        if not kept:
+            return list(answer.mounts)
+        options = dict(option.partition("=")[::2] for option in kept[0].options)
+        return with_overlay_options(answer.mounts[0], upperdir=options["upperdir"], workdir=options["workdir"])
+
+    async def _prepare(self, plan: Plan) -> Sequence[types_pb2.Mount]:
+        """Seeds the container's volumes from its snapshot, and returns the mounts of its root file system."""
+        mounts = await self._snapshot(plan)
         for seed in plan.seeds:
             await asyncio.to_thread(
                 fill, seed, RootFilesystem(mounts), first_id=plan.users.first_id if plan.users else 0
@@ -281,11 +312,11 @@ class Tasks:
                 return
         raise Unavailable(f"containerd is still cleaning up {request.container_id}", reason="TaskEnding")
 
-    async def _give_up(self, container_id: str) -> None:
+    async def _give_up(self, plan: Plan) -> None:
         """Removes a container whose start failed, ignoring errors."""
         # containerd may be unreachable; the replica's next start or removal cleans up.
         with contextlib.suppress(CloudlessError):
-            await self.remove(container_id)
+            await self.remove(plan.container_id, kept=plan.kept)
 
     async def _signal(self, container_id: str, number: int, *, everyone: bool) -> None:
         """Signals the container's first process or all of them, and ignores a container that has ended."""
@@ -331,7 +362,7 @@ def _limited(mounts: Sequence[types_pb2.Mount], directory: Path) -> Sequence[typ
         raise FailedPrecondition("limits.storage requires the overlayfs snapshotter", reason="FeatureMissing")
     try:
         for name in ("upper", "work"):
-            (directory / name).mkdir(mode=0o755)
+            (directory / name).mkdir(mode=0o755, exist_ok=True)
     except OSError as error:  # the image's volumes count against the same limit
         raise FailedPrecondition(
             f"cannot create the writable layer: {error.strerror}",

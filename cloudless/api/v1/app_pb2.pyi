@@ -43,7 +43,7 @@ class AppMember(_message.Message):
     def __init__(self, kind: _Optional[str] = ..., name: _Optional[str] = ..., stored: _Optional[bool] = ...) -> None: ...
 
 class AppRevision(_message.Message):
-    __slots__ = ("number", "created_at_ms", "actor", "cause", "source_type", "origin", "content_secret", "members", "images", "commit", "content_digest", "outcome", "failure", "watched", "references", "unattended", "returns_to", "watched_routes")
+    __slots__ = ("number", "created_at_ms", "actor", "cause", "source_type", "origin", "content_secret", "members", "images", "commit", "content_digest", "outcome", "failure", "watched", "references", "unattended", "returns_to", "watched_routes", "returns")
     class ImagesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -69,6 +69,7 @@ class AppRevision(_message.Message):
     UNATTENDED_FIELD_NUMBER: _ClassVar[int]
     RETURNS_TO_FIELD_NUMBER: _ClassVar[int]
     WATCHED_ROUTES_FIELD_NUMBER: _ClassVar[int]
+    RETURNS_FIELD_NUMBER: _ClassVar[int]
     number: int
     created_at_ms: int
     actor: str
@@ -87,7 +88,8 @@ class AppRevision(_message.Message):
     unattended: bool
     returns_to: int
     watched_routes: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, number: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., actor: _Optional[str] = ..., cause: _Optional[str] = ..., source_type: _Optional[str] = ..., origin: _Optional[str] = ..., content_secret: _Optional[str] = ..., members: _Optional[_Iterable[_Union[AppMember, _Mapping]]] = ..., images: _Optional[_Mapping[str, str]] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., content_digest: _Optional[str] = ..., outcome: _Optional[str] = ..., failure: _Optional[str] = ..., watched: _Optional[_Iterable[str]] = ..., references: _Optional[_Iterable[str]] = ..., unattended: _Optional[bool] = ..., returns_to: _Optional[int] = ..., watched_routes: _Optional[_Iterable[str]] = ...) -> None: ...
+    returns: bool
+    def __init__(self, number: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., actor: _Optional[str] = ..., cause: _Optional[str] = ..., source_type: _Optional[str] = ..., origin: _Optional[str] = ..., content_secret: _Optional[str] = ..., members: _Optional[_Iterable[_Union[AppMember, _Mapping]]] = ..., images: _Optional[_Mapping[str, str]] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., content_digest: _Optional[str] = ..., outcome: _Optional[str] = ..., failure: _Optional[str] = ..., watched: _Optional[_Iterable[str]] = ..., references: _Optional[_Iterable[str]] = ..., unattended: _Optional[bool] = ..., returns_to: _Optional[int] = ..., watched_routes: _Optional[_Iterable[str]] = ..., returns: _Optional[bool] = ...) -> None: ...
 
 class AppStatus(_message.Message):
     __slots__ = ("phase", "message", "workloads", "ready_workloads", "orphans")
@@ -217,7 +219,7 @@ class AppContent(_message.Message):
     def __init__(self, source: _Optional[_Union[AppSource, _Mapping]] = ..., resources: _Optional[_Iterable[_Union[AppResource, _Mapping]]] = ..., updates: _Optional[_Union[_app_update_pb2.AppUpdatePolicy, _Mapping]] = ...) -> None: ...
 
 class ApplyAppRequest(_message.Message):
-    __slots__ = ("metadata", "content", "spec", "dry_run", "keep_orphans", "erase_data", "take_over", "pull", "cause", "commit", "expected_number", "check_start", "await_images", "uploaded_volumes", "start", "images", "allow_wider", "merged")
+    __slots__ = ("metadata", "content", "spec", "dry_run", "keep_orphans", "erase_data", "take_over", "pull", "cause", "commit", "expected_number", "check_start", "await_images", "uploaded_volumes", "start", "images", "allow_wider", "keep_failed", "merged")
     class ImagesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -242,6 +244,7 @@ class ApplyAppRequest(_message.Message):
     START_FIELD_NUMBER: _ClassVar[int]
     IMAGES_FIELD_NUMBER: _ClassVar[int]
     ALLOW_WIDER_FIELD_NUMBER: _ClassVar[int]
+    KEEP_FAILED_FIELD_NUMBER: _ClassVar[int]
     MERGED_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     content: AppContent
@@ -260,8 +263,9 @@ class ApplyAppRequest(_message.Message):
     start: _containers.RepeatedScalarFieldContainer[str]
     images: _containers.ScalarMap[str, str]
     allow_wider: bool
+    keep_failed: bool
     merged: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., content: _Optional[_Union[AppContent, _Mapping]] = ..., spec: _Optional[_Union[AppSpec, _Mapping]] = ..., dry_run: _Optional[bool] = ..., keep_orphans: _Optional[bool] = ..., erase_data: _Optional[bool] = ..., take_over: _Optional[bool] = ..., pull: _Optional[str] = ..., cause: _Optional[str] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., expected_number: _Optional[int] = ..., check_start: _Optional[bool] = ..., await_images: _Optional[bool] = ..., uploaded_volumes: _Optional[_Iterable[str]] = ..., start: _Optional[_Iterable[str]] = ..., images: _Optional[_Mapping[str, str]] = ..., allow_wider: _Optional[bool] = ..., merged: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., content: _Optional[_Union[AppContent, _Mapping]] = ..., spec: _Optional[_Union[AppSpec, _Mapping]] = ..., dry_run: _Optional[bool] = ..., keep_orphans: _Optional[bool] = ..., erase_data: _Optional[bool] = ..., take_over: _Optional[bool] = ..., pull: _Optional[str] = ..., cause: _Optional[str] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., expected_number: _Optional[int] = ..., check_start: _Optional[bool] = ..., await_images: _Optional[bool] = ..., uploaded_volumes: _Optional[_Iterable[str]] = ..., start: _Optional[_Iterable[str]] = ..., images: _Optional[_Mapping[str, str]] = ..., allow_wider: _Optional[bool] = ..., keep_failed: _Optional[bool] = ..., merged: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AppChange(_message.Message):
     __slots__ = ("kind", "name", "changed")
@@ -438,20 +442,22 @@ class WatchAppsResponse(_message.Message):
     def __init__(self, app: _Optional[_Union[App, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: _Optional[bool] = ...) -> None: ...
 
 class DeleteAppRequest(_message.Message):
-    __slots__ = ("namespace", "name", "volumes", "keep_record", "keep_orphans", "dry_run")
+    __slots__ = ("namespace", "name", "volumes", "keep_record", "keep_orphans", "dry_run", "erase_data")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     VOLUMES_FIELD_NUMBER: _ClassVar[int]
     KEEP_RECORD_FIELD_NUMBER: _ClassVar[int]
     KEEP_ORPHANS_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    ERASE_DATA_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     volumes: bool
     keep_record: bool
     keep_orphans: bool
     dry_run: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., volumes: _Optional[bool] = ..., keep_record: _Optional[bool] = ..., keep_orphans: _Optional[bool] = ..., dry_run: _Optional[bool] = ...) -> None: ...
+    erase_data: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., volumes: _Optional[bool] = ..., keep_record: _Optional[bool] = ..., keep_orphans: _Optional[bool] = ..., dry_run: _Optional[bool] = ..., erase_data: _Optional[bool] = ...) -> None: ...
 
 class DeleteAppResponse(_message.Message):
     __slots__ = ("changes", "domains")

@@ -494,12 +494,14 @@ class ApplyWorkloadsResponse(_message.Message):
     def __init__(self, outcomes: _Optional[_Iterable[_Union[ApplyOutcome, _Mapping]]] = ...) -> None: ...
 
 class DeleteWorkloadRequest(_message.Message):
-    __slots__ = ("namespace", "name")
+    __slots__ = ("namespace", "name", "erase_data")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
+    ERASE_DATA_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+    erase_data: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., erase_data: _Optional[bool] = ...) -> None: ...
 
 class DeleteWorkloadResponse(_message.Message):
     __slots__ = ()
@@ -594,26 +596,58 @@ class RestartWorkloadResponse(_message.Message):
     def __init__(self, workload: _Optional[_Union[_types_pb2.Workload, _Mapping]] = ...) -> None: ...
 
 class StopWorkloadsRequest(_message.Message):
-    __slots__ = ("namespace", "names", "reason", "grace_ms", "erase_data", "containers")
+    __slots__ = ("namespace", "names", "reason", "grace_ms", "erase_data", "containers", "before_deletion")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAMES_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     GRACE_MS_FIELD_NUMBER: _ClassVar[int]
     ERASE_DATA_FIELD_NUMBER: _ClassVar[int]
     CONTAINERS_FIELD_NUMBER: _ClassVar[int]
+    BEFORE_DELETION_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     names: _containers.RepeatedScalarFieldContainer[str]
     reason: str
     grace_ms: int
     erase_data: bool
     containers: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., grace_ms: _Optional[int] = ..., erase_data: _Optional[bool] = ..., containers: _Optional[_Iterable[str]] = ...) -> None: ...
+    before_deletion: bool
+    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., grace_ms: _Optional[int] = ..., erase_data: _Optional[bool] = ..., containers: _Optional[_Iterable[str]] = ..., before_deletion: _Optional[bool] = ...) -> None: ...
 
 class StopWorkloadsResponse(_message.Message):
     __slots__ = ("workloads",)
     WORKLOADS_FIELD_NUMBER: _ClassVar[int]
     workloads: _containers.RepeatedCompositeFieldContainer[_types_pb2.Workload]
     def __init__(self, workloads: _Optional[_Iterable[_Union[_types_pb2.Workload, _Mapping]]] = ...) -> None: ...
+
+class PauseWorkloadsRequest(_message.Message):
+    __slots__ = ("namespace", "names", "resume")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAMES_FIELD_NUMBER: _ClassVar[int]
+    RESUME_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    names: _containers.RepeatedScalarFieldContainer[str]
+    resume: bool
+    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., resume: _Optional[bool] = ...) -> None: ...
+
+class PauseWorkloadsResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class ListProcessesRequest(_message.Message):
+    __slots__ = ("namespace", "workload")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    WORKLOAD_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    workload: str
+    def __init__(self, namespace: _Optional[str] = ..., workload: _Optional[str] = ...) -> None: ...
+
+class ListProcessesResponse(_message.Message):
+    __slots__ = ("containers", "unreached")
+    CONTAINERS_FIELD_NUMBER: _ClassVar[int]
+    UNREACHED_FIELD_NUMBER: _ClassVar[int]
+    containers: _containers.RepeatedCompositeFieldContainer[_session_pb2.ContainerUsage]
+    unreached: _containers.RepeatedCompositeFieldContainer[NodeNotReached]
+    def __init__(self, containers: _Optional[_Iterable[_Union[_session_pb2.ContainerUsage, _Mapping]]] = ..., unreached: _Optional[_Iterable[_Union[NodeNotReached, _Mapping]]] = ...) -> None: ...
 
 class StartWorkloadsRequest(_message.Message):
     __slots__ = ("namespace", "names", "reason", "rerun", "restart", "grace_ms", "erase_data", "containers")
@@ -656,12 +690,14 @@ class GetReplicaResponse(_message.Message):
     def __init__(self, replica: _Optional[_Union[_types_pb2.Replica, _Mapping]] = ...) -> None: ...
 
 class DeleteReplicaRequest(_message.Message):
-    __slots__ = ("namespace", "id")
+    __slots__ = ("namespace", "id", "erase_data")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
+    ERASE_DATA_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     id: str
-    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[str] = ...) -> None: ...
+    erase_data: bool
+    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[str] = ..., erase_data: _Optional[bool] = ...) -> None: ...
 
 class DeleteReplicaResponse(_message.Message):
     __slots__ = ()
@@ -932,14 +968,18 @@ class PullImageResponse(_message.Message):
     def __init__(self, progress: _Optional[_Union[_session_pb2.PullProgress, _Mapping]] = ..., image: _Optional[_Union[_session_pb2.ImageInfo, _Mapping]] = ...) -> None: ...
 
 class PruneImagesRequest(_message.Message):
-    __slots__ = ("node_id", "unused_for_ms", "force")
+    __slots__ = ("node_id", "unused_for_ms", "force", "references", "releasing_app")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     UNUSED_FOR_MS_FIELD_NUMBER: _ClassVar[int]
     FORCE_FIELD_NUMBER: _ClassVar[int]
+    REFERENCES_FIELD_NUMBER: _ClassVar[int]
+    RELEASING_APP_FIELD_NUMBER: _ClassVar[int]
     node_id: str
     unused_for_ms: int
     force: bool
-    def __init__(self, node_id: _Optional[str] = ..., unused_for_ms: _Optional[int] = ..., force: _Optional[bool] = ...) -> None: ...
+    references: _containers.RepeatedScalarFieldContainer[str]
+    releasing_app: str
+    def __init__(self, node_id: _Optional[str] = ..., unused_for_ms: _Optional[int] = ..., force: _Optional[bool] = ..., references: _Optional[_Iterable[str]] = ..., releasing_app: _Optional[str] = ...) -> None: ...
 
 class PruneImagesResponse(_message.Message):
     __slots__ = ("images",)

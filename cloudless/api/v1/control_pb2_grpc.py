@@ -878,6 +878,11 @@ class WorkloadServiceStub:
                 request_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.StartWorkloadsRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.StartWorkloadsResponse.FromString,
                 _registered_method=True)
+        self.PauseWorkloads = channel.unary_unary(
+                '/cloudless.api.v1.WorkloadService/PauseWorkloads',
+                request_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.PauseWorkloadsRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.PauseWorkloadsResponse.FromString,
+                _registered_method=True)
         self.ControlRollout = channel.unary_unary(
                 '/cloudless.api.v1.WorkloadService/ControlRollout',
                 request_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.ControlRolloutRequest.SerializeToString,
@@ -937,6 +942,11 @@ class WorkloadServiceStub:
                 '/cloudless.api.v1.WorkloadService/GetUsage',
                 request_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.GetUsageRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.GetUsageResponse.FromString,
+                _registered_method=True)
+        self.ListProcesses = channel.unary_unary(
+                '/cloudless.api.v1.WorkloadService/ListProcesses',
+                request_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.ListProcessesRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.ListProcessesResponse.FromString,
                 _registered_method=True)
 
 
@@ -1008,6 +1018,13 @@ class WorkloadServiceServicer:
 
     def StartWorkloads(self, request, context):
         """Starts stopped workloads, dependencies first.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PauseWorkloads(self, request, context):
+        """Freezes or thaws the processes of the workloads' running replicas. A replica that replaces one is not frozen.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -1092,6 +1109,13 @@ class WorkloadServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListProcesses(self, request, context):
+        """Lists the processes in the running containers of a workload.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_WorkloadServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -1149,6 +1173,11 @@ def add_WorkloadServiceServicer_to_server(servicer, server):
                     servicer.StartWorkloads,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.StartWorkloadsRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.StartWorkloadsResponse.SerializeToString,
+            ),
+            'PauseWorkloads': grpc.unary_unary_rpc_method_handler(
+                    servicer.PauseWorkloads,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.PauseWorkloadsRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.PauseWorkloadsResponse.SerializeToString,
             ),
             'ControlRollout': grpc.unary_unary_rpc_method_handler(
                     servicer.ControlRollout,
@@ -1209,6 +1238,11 @@ def add_WorkloadServiceServicer_to_server(servicer, server):
                     servicer.GetUsage,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.GetUsageRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.GetUsageResponse.SerializeToString,
+            ),
+            'ListProcesses': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListProcesses,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.ListProcessesRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.ListProcessesResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -1508,6 +1542,33 @@ class WorkloadService:
             '/cloudless.api.v1.WorkloadService/StartWorkloads',
             cloudless_dot_api_dot_v1_dot_control__pb2.StartWorkloadsRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_control__pb2.StartWorkloadsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PauseWorkloads(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.WorkloadService/PauseWorkloads',
+            cloudless_dot_api_dot_v1_dot_control__pb2.PauseWorkloadsRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_control__pb2.PauseWorkloadsResponse.FromString,
             options,
             channel_credentials,
             insecure,
@@ -1832,6 +1893,33 @@ class WorkloadService:
             '/cloudless.api.v1.WorkloadService/GetUsage',
             cloudless_dot_api_dot_v1_dot_control__pb2.GetUsageRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_control__pb2.GetUsageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListProcesses(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.WorkloadService/ListProcesses',
+            cloudless_dot_api_dot_v1_dot_control__pb2.ListProcessesRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_control__pb2.ListProcessesResponse.FromString,
             options,
             channel_credentials,
             insecure,

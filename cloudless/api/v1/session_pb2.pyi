@@ -417,16 +417,18 @@ class ConfigMapDigest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., sha256: _Optional[bytes] = ...) -> None: ...
 
 class AssignmentList(_message.Message):
-    __slots__ = ("assignments", "volumes", "config_maps", "volume_tasks")
+    __slots__ = ("assignments", "volumes", "config_maps", "volume_tasks", "kept_files")
     ASSIGNMENTS_FIELD_NUMBER: _ClassVar[int]
     VOLUMES_FIELD_NUMBER: _ClassVar[int]
     CONFIG_MAPS_FIELD_NUMBER: _ClassVar[int]
     VOLUME_TASKS_FIELD_NUMBER: _ClassVar[int]
+    KEPT_FILES_FIELD_NUMBER: _ClassVar[int]
     assignments: _containers.RepeatedCompositeFieldContainer[Assignment]
     volumes: _containers.RepeatedCompositeFieldContainer[AssignedVolume]
     config_maps: _containers.RepeatedCompositeFieldContainer[ConfigMapDigest]
     volume_tasks: _containers.RepeatedCompositeFieldContainer[_volume_task_pb2.VolumeTask]
-    def __init__(self, assignments: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[AssignedVolume, _Mapping]]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapDigest, _Mapping]]] = ..., volume_tasks: _Optional[_Iterable[_Union[_volume_task_pb2.VolumeTask, _Mapping]]] = ...) -> None: ...
+    kept_files: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, assignments: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[AssignedVolume, _Mapping]]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapDigest, _Mapping]]] = ..., volume_tasks: _Optional[_Iterable[_Union[_volume_task_pb2.VolumeTask, _Mapping]]] = ..., kept_files: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AssignmentLease(_message.Message):
     __slots__ = ("trust_domain", "node_id", "revision", "assignments_sha256", "issued_at_ms", "expires_at_ms")
@@ -521,7 +523,7 @@ class ConfigMapData(_message.Message):
     def __init__(self, name: _Optional[str] = ..., data: _Optional[_Mapping[str, str]] = ..., binary_data: _Optional[_Mapping[str, str]] = ..., immutable: _Optional[bool] = ...) -> None: ...
 
 class Assignment(_message.Message):
-    __slots__ = ("replica_id", "workload", "namespace", "generation", "spec", "stopping", "stop_reason", "signatures", "name", "labels", "volumes", "config_maps", "host_grant", "granted_paths", "more_capabilities", "unsandboxed", "image_digests", "gpus", "stopped_containers", "fails_over")
+    __slots__ = ("replica_id", "workload", "namespace", "generation", "spec", "stopping", "stop_reason", "signatures", "name", "labels", "volumes", "config_maps", "host_grant", "granted_paths", "more_capabilities", "unsandboxed", "image_digests", "gpus", "stopped_containers", "keeps_layers", "files_id", "requests_volumes", "paused", "fails_over")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -555,6 +557,10 @@ class Assignment(_message.Message):
     IMAGE_DIGESTS_FIELD_NUMBER: _ClassVar[int]
     GPUS_FIELD_NUMBER: _ClassVar[int]
     STOPPED_CONTAINERS_FIELD_NUMBER: _ClassVar[int]
+    KEEPS_LAYERS_FIELD_NUMBER: _ClassVar[int]
+    FILES_ID_FIELD_NUMBER: _ClassVar[int]
+    REQUESTS_VOLUMES_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_FIELD_NUMBER: _ClassVar[int]
     FAILS_OVER_FIELD_NUMBER: _ClassVar[int]
     replica_id: str
     workload: str
@@ -575,8 +581,12 @@ class Assignment(_message.Message):
     image_digests: _containers.ScalarMap[str, str]
     gpus: _containers.RepeatedCompositeFieldContainer[_types_pb2.GpuAllocation]
     stopped_containers: _containers.RepeatedCompositeFieldContainer[_types_pb2.StoppedContainer]
+    keeps_layers: bool
+    files_id: str
+    requests_volumes: bool
+    paused: bool
     fails_over: bool
-    def __init__(self, replica_id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., stopping: _Optional[bool] = ..., stop_reason: _Optional[str] = ..., signatures: _Optional[_Iterable[_Union[_types_pb2.SignatureDemand, _Mapping]]] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., volumes: _Optional[_Iterable[_Union[_types_pb2.VolumeAttachment, _Mapping]]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapData, _Mapping]]] = ..., host_grant: _Optional[_Union[_types_pb2.NodeGrant, _Mapping]] = ..., granted_paths: _Optional[_Iterable[str]] = ..., more_capabilities: _Optional[_Iterable[str]] = ..., unsandboxed: _Optional[bool] = ..., image_digests: _Optional[_Mapping[str, str]] = ..., gpus: _Optional[_Iterable[_Union[_types_pb2.GpuAllocation, _Mapping]]] = ..., stopped_containers: _Optional[_Iterable[_Union[_types_pb2.StoppedContainer, _Mapping]]] = ..., fails_over: _Optional[bool] = ...) -> None: ...
+    def __init__(self, replica_id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., stopping: _Optional[bool] = ..., stop_reason: _Optional[str] = ..., signatures: _Optional[_Iterable[_Union[_types_pb2.SignatureDemand, _Mapping]]] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., volumes: _Optional[_Iterable[_Union[_types_pb2.VolumeAttachment, _Mapping]]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapData, _Mapping]]] = ..., host_grant: _Optional[_Union[_types_pb2.NodeGrant, _Mapping]] = ..., granted_paths: _Optional[_Iterable[str]] = ..., more_capabilities: _Optional[_Iterable[str]] = ..., unsandboxed: _Optional[bool] = ..., image_digests: _Optional[_Mapping[str, str]] = ..., gpus: _Optional[_Iterable[_Union[_types_pb2.GpuAllocation, _Mapping]]] = ..., stopped_containers: _Optional[_Iterable[_Union[_types_pb2.StoppedContainer, _Mapping]]] = ..., keeps_layers: _Optional[bool] = ..., files_id: _Optional[str] = ..., requests_volumes: _Optional[bool] = ..., paused: _Optional[bool] = ..., fails_over: _Optional[bool] = ...) -> None: ...
 
 class OpenChannel(_message.Message):
     __slots__ = ("channel_id", "logs", "exec", "import_image", "list_images", "pull_image", "prune_images", "serve_blob", "resolve_image", "port", "copy", "usage", "idle", "listeners", "traffic", "usage_samples", "volume_round", "meet", "path", "ping", "diagnose", "access_log", "release", "recovery_copy", "chunk_call", "snapshot_files", "item_output", "disk")
@@ -891,16 +901,18 @@ class NetworkFinding(_message.Message):
     def __init__(self, level: _Optional[str] = ..., check: _Optional[str] = ..., text: _Optional[str] = ..., remedy: _Optional[str] = ...) -> None: ...
 
 class UsageOpen(_message.Message):
-    __slots__ = ("replica_ids", "interval_ms", "image_volumes", "requests")
+    __slots__ = ("replica_ids", "interval_ms", "image_volumes", "requests", "processes")
     REPLICA_IDS_FIELD_NUMBER: _ClassVar[int]
     INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
     IMAGE_VOLUMES_FIELD_NUMBER: _ClassVar[int]
     REQUESTS_FIELD_NUMBER: _ClassVar[int]
+    PROCESSES_FIELD_NUMBER: _ClassVar[int]
     replica_ids: _containers.RepeatedScalarFieldContainer[str]
     interval_ms: int
     image_volumes: bool
     requests: bool
-    def __init__(self, replica_ids: _Optional[_Iterable[str]] = ..., interval_ms: _Optional[int] = ..., image_volumes: _Optional[bool] = ..., requests: _Optional[bool] = ...) -> None: ...
+    processes: bool
+    def __init__(self, replica_ids: _Optional[_Iterable[str]] = ..., interval_ms: _Optional[int] = ..., image_volumes: _Optional[bool] = ..., requests: _Optional[bool] = ..., processes: _Optional[bool] = ...) -> None: ...
 
 class RequestsInFlight(_message.Message):
     __slots__ = ("millis",)
@@ -916,7 +928,7 @@ class RequestsInFlight(_message.Message):
     def __init__(self, millis: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class ContainerUsage(_message.Message):
-    __slots__ = ("replica_id", "container", "cpu_millis", "memory_bytes", "pids", "error", "image_volumes", "unwritten_volumes")
+    __slots__ = ("replica_id", "container", "cpu_millis", "memory_bytes", "pids", "error", "image_volumes", "unwritten_volumes", "processes", "received_bytes", "sent_bytes")
     REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
     CONTAINER_FIELD_NUMBER: _ClassVar[int]
     CPU_MILLIS_FIELD_NUMBER: _ClassVar[int]
@@ -925,6 +937,9 @@ class ContainerUsage(_message.Message):
     ERROR_FIELD_NUMBER: _ClassVar[int]
     IMAGE_VOLUMES_FIELD_NUMBER: _ClassVar[int]
     UNWRITTEN_VOLUMES_FIELD_NUMBER: _ClassVar[int]
+    PROCESSES_FIELD_NUMBER: _ClassVar[int]
+    RECEIVED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    SENT_BYTES_FIELD_NUMBER: _ClassVar[int]
     replica_id: str
     container: str
     cpu_millis: int
@@ -933,7 +948,28 @@ class ContainerUsage(_message.Message):
     error: str
     image_volumes: _containers.RepeatedScalarFieldContainer[str]
     unwritten_volumes: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., cpu_millis: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., pids: _Optional[int] = ..., error: _Optional[str] = ..., image_volumes: _Optional[_Iterable[str]] = ..., unwritten_volumes: _Optional[_Iterable[str]] = ...) -> None: ...
+    processes: _containers.RepeatedCompositeFieldContainer[ContainerProcess]
+    received_bytes: int
+    sent_bytes: int
+    def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., cpu_millis: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., pids: _Optional[int] = ..., error: _Optional[str] = ..., image_volumes: _Optional[_Iterable[str]] = ..., unwritten_volumes: _Optional[_Iterable[str]] = ..., processes: _Optional[_Iterable[_Union[ContainerProcess, _Mapping]]] = ..., received_bytes: _Optional[int] = ..., sent_bytes: _Optional[int] = ...) -> None: ...
+
+class ContainerProcess(_message.Message):
+    __slots__ = ("pid", "parent_pid", "uid", "started_at_ms", "cpu_ms", "terminal", "command")
+    PID_FIELD_NUMBER: _ClassVar[int]
+    PARENT_PID_FIELD_NUMBER: _ClassVar[int]
+    UID_FIELD_NUMBER: _ClassVar[int]
+    STARTED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    CPU_MS_FIELD_NUMBER: _ClassVar[int]
+    TERMINAL_FIELD_NUMBER: _ClassVar[int]
+    COMMAND_FIELD_NUMBER: _ClassVar[int]
+    pid: int
+    parent_pid: int
+    uid: int
+    started_at_ms: int
+    cpu_ms: int
+    terminal: str
+    command: str
+    def __init__(self, pid: _Optional[int] = ..., parent_pid: _Optional[int] = ..., uid: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., cpu_ms: _Optional[int] = ..., terminal: _Optional[str] = ..., command: _Optional[str] = ...) -> None: ...
 
 class ExecOpen(_message.Message):
     __slots__ = ("replica_id", "container", "command", "tty", "stdin", "size", "options")
@@ -1235,10 +1271,12 @@ class PullProgress(_message.Message):
     def __init__(self, reason: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
 
 class PruneImagesOpen(_message.Message):
-    __slots__ = ("unused_for_ms",)
+    __slots__ = ("unused_for_ms", "references")
     UNUSED_FOR_MS_FIELD_NUMBER: _ClassVar[int]
+    REFERENCES_FIELD_NUMBER: _ClassVar[int]
     unused_for_ms: int
-    def __init__(self, unused_for_ms: _Optional[int] = ...) -> None: ...
+    references: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, unused_for_ms: _Optional[int] = ..., references: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ServeBlobOpen(_message.Message):
     __slots__ = ("repository", "digest", "offset")

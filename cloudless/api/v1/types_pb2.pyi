@@ -536,7 +536,7 @@ class PlacementDecision(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., candidates: _Optional[_Iterable[_Union[CandidateScore, _Mapping]]] = ..., rejections: _Optional[_Iterable[_Union[FilterRejection, _Mapping]]] = ..., nodes_considered: _Optional[int] = ..., decided_at_ms: _Optional[int] = ..., summary: _Optional[str] = ..., gpus: _Optional[_Iterable[_Union[GpuAllocation, _Mapping]]] = ...) -> None: ...
 
 class ContainerStatus(_message.Message):
-    __slots__ = ("name", "state", "reason", "exit_code", "restart_count", "started_at_ms", "finished_at_ms", "ready", "image_digest", "last_reason", "last_exit_code", "message", "retry_at_ms", "requested_volumes", "tag_digest", "image_port")
+    __slots__ = ("name", "state", "reason", "exit_code", "restart_count", "started_at_ms", "finished_at_ms", "ready", "image_digest", "last_reason", "last_exit_code", "message", "retry_at_ms", "requested_volumes", "tag_digest", "image_port", "wrote_files", "has_image_volumes")
     NAME_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
@@ -553,6 +553,8 @@ class ContainerStatus(_message.Message):
     REQUESTED_VOLUMES_FIELD_NUMBER: _ClassVar[int]
     TAG_DIGEST_FIELD_NUMBER: _ClassVar[int]
     IMAGE_PORT_FIELD_NUMBER: _ClassVar[int]
+    WROTE_FILES_FIELD_NUMBER: _ClassVar[int]
+    HAS_IMAGE_VOLUMES_FIELD_NUMBER: _ClassVar[int]
     name: str
     state: str
     reason: str
@@ -569,7 +571,9 @@ class ContainerStatus(_message.Message):
     requested_volumes: _containers.RepeatedScalarFieldContainer[str]
     tag_digest: str
     image_port: int
-    def __init__(self, name: _Optional[str] = ..., state: _Optional[str] = ..., reason: _Optional[str] = ..., exit_code: _Optional[int] = ..., restart_count: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., ready: _Optional[bool] = ..., image_digest: _Optional[str] = ..., last_reason: _Optional[str] = ..., last_exit_code: _Optional[int] = ..., message: _Optional[str] = ..., retry_at_ms: _Optional[int] = ..., requested_volumes: _Optional[_Iterable[str]] = ..., tag_digest: _Optional[str] = ..., image_port: _Optional[int] = ...) -> None: ...
+    wrote_files: bool
+    has_image_volumes: bool
+    def __init__(self, name: _Optional[str] = ..., state: _Optional[str] = ..., reason: _Optional[str] = ..., exit_code: _Optional[int] = ..., restart_count: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., ready: _Optional[bool] = ..., image_digest: _Optional[str] = ..., last_reason: _Optional[str] = ..., last_exit_code: _Optional[int] = ..., message: _Optional[str] = ..., retry_at_ms: _Optional[int] = ..., requested_volumes: _Optional[_Iterable[str]] = ..., tag_digest: _Optional[str] = ..., image_port: _Optional[int] = ..., wrote_files: _Optional[bool] = ..., has_image_volumes: _Optional[bool] = ...) -> None: ...
 
 class PortBinding(_message.Message):
     __slots__ = ("name", "container_port", "host_port", "protocol")
@@ -672,7 +676,7 @@ class VolumeObservation(_message.Message):
     def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., presence: _Optional[_Union[VolumePresence, str]] = ..., size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., message: _Optional[str] = ..., thin: _Optional[bool] = ..., broken: _Optional[bool] = ..., fingerprint: _Optional[int] = ..., unapplied_files: _Optional[_Iterable[str]] = ..., left_files: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Replica(_message.Message):
-    __slots__ = ("id", "workload", "namespace", "generation", "node_id", "stopping", "stop_reason", "status", "placement", "fragment", "created_at_ms", "assigned_at_ms", "revision", "phase_since_ms", "attempt", "run", "replaces", "ordinal", "volumes", "finished")
+    __slots__ = ("id", "workload", "namespace", "generation", "node_id", "stopping", "stop_reason", "status", "placement", "fragment", "created_at_ms", "assigned_at_ms", "revision", "phase_since_ms", "attempt", "run", "replaces", "ordinal", "volumes", "finished", "files_id", "paused")
     ID_FIELD_NUMBER: _ClassVar[int]
     WORKLOAD_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
@@ -693,6 +697,8 @@ class Replica(_message.Message):
     ORDINAL_FIELD_NUMBER: _ClassVar[int]
     VOLUMES_FIELD_NUMBER: _ClassVar[int]
     FINISHED_FIELD_NUMBER: _ClassVar[int]
+    FILES_ID_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_FIELD_NUMBER: _ClassVar[int]
     id: str
     workload: str
     namespace: str
@@ -713,7 +719,9 @@ class Replica(_message.Message):
     ordinal: int
     volumes: _containers.RepeatedCompositeFieldContainer[VolumeAttachment]
     finished: bool
-    def __init__(self, id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., node_id: _Optional[str] = ..., stopping: _Optional[bool] = ..., stop_reason: _Optional[str] = ..., status: _Optional[_Union[ReplicaStatus, _Mapping]] = ..., placement: _Optional[_Union[PlacementDecision, _Mapping]] = ..., fragment: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., assigned_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., attempt: _Optional[int] = ..., run: _Optional[int] = ..., replaces: _Optional[str] = ..., ordinal: _Optional[int] = ..., volumes: _Optional[_Iterable[_Union[VolumeAttachment, _Mapping]]] = ..., finished: _Optional[bool] = ...) -> None: ...
+    files_id: str
+    paused: bool
+    def __init__(self, id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., node_id: _Optional[str] = ..., stopping: _Optional[bool] = ..., stop_reason: _Optional[str] = ..., status: _Optional[_Union[ReplicaStatus, _Mapping]] = ..., placement: _Optional[_Union[PlacementDecision, _Mapping]] = ..., fragment: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., assigned_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., attempt: _Optional[int] = ..., run: _Optional[int] = ..., replaces: _Optional[str] = ..., ordinal: _Optional[int] = ..., volumes: _Optional[_Iterable[_Union[VolumeAttachment, _Mapping]]] = ..., finished: _Optional[bool] = ..., files_id: _Optional[str] = ..., paused: _Optional[bool] = ...) -> None: ...
 
 class WorkloadRevision(_message.Message):
     __slots__ = ("generation", "spec", "created_at_ms", "change_cause", "completed_at_ms", "image_digests", "failure", "warning", "missing_platforms", "platforms_checked")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+PAUSED_BY_USER: Final = "PausedByUser"  # the reason of a container that does not start while its replica is paused
 STOPPED_BY_USER: Final = "StoppedByUser"  # the reason of such a container
 
 

@@ -1,7 +1,8 @@
-"""Keeps the `VOLUME`s of a Compose service's image in persistent volumes, one for each path and replica.
+"""Keeps the `VOLUME`s of a service's image in persistent volumes, one for each path and replica.
 
-Only a node knows an image. Before it starts a container whose spec has the annotation `KEEP`, it reports the `VOLUME`s
-that nothing is mounted at. The coordinator adds volumes for them to the spec, and later specs inherit those.
+Only a node knows an image. Before it first starts a container, it reports the `VOLUME`s that nothing is mounted at.
+The coordinator adds volumes for them to the spec, and later specs inherit those. A Compose service asks for that with
+the annotation `KEEP`. The spec of any other service stays as it was written until its image has a `VOLUME`.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Final
 
+from cloudless.core.batch import is_batch
 from cloudless.core.replacing import replace
 from cloudless.core.rules.file import path_parts
 from cloudless.core.spec import (
@@ -20,6 +22,7 @@ from cloudless.core.spec import (
     VolumeMount,
     VolumeTemplate,
     WorkloadSpec,
+    WorkloadType,
     all_containers,
 )
 from cloudless.core.syntax.labels import COMPOSE_PROJECT, COMPOSE_SERVICE
@@ -29,6 +32,7 @@ SCHEMA: Final = 17  # the schema that coordinators and agents need for this feat
 # Annotations of replicas. `ADDED` lists the names of the volumes that the coordinator added.
 KEEP: Final = "compose.cloudless.dev/keep-image-volumes"
 ADDED: Final = "compose.cloudless.dev/image-volumes"
+DECLINED: Final = "cloudless.dev/no-image-volumes"  # a service that is not from Compose could not get them
 REQUESTED: Final = "CreatingImageVolumes"  # the reason of a container that waits for its image volumes
 _GUEST: Final = "with-"  # prefixes the container name of a service that shares another service's network
 
@@ -36,6 +40,18 @@ _GUEST: Final = "with-"  # prefixes the container name of a service that shares 
 def keeps(spec: WorkloadSpec) -> bool:
     """Returns whether the spec asks for its image's volumes to be kept."""
     return KEEP in spec.replica_annotations
+
+
+def is_implied(metadata: Metadata, spec: WorkloadSpec) -> bool:
+    """Returns whether the service gets volumes for its image's `VOLUME`s without `KEEP`."""
+    if spec.type is not WorkloadType.SERVICE or COMPOSE_SERVICE in metadata.labels:
+        return False
+    return DECLINED not in spec.replica_annotations and not is_batch(spec, metadata.labels)
+
+
+def declined(spec: WorkloadSpec) -> WorkloadSpec:
+    """Returns the spec with the `DECLINED` annotation."""
+    return replace(spec, replica_annotations={**spec.replica_annotations, DECLINED: "true"})
 
 
 def with_keeping(spec: WorkloadSpec, *, keep: bool) -> WorkloadSpec:
@@ -70,6 +86,8 @@ def inherited(spec: WorkloadSpec, earlier: WorkloadSpec) -> WorkloadSpec:
     mounts."""
     if keeps(earlier):
         spec = with_keeping(spec, keep=True)
+    if DECLINED in earlier.replica_annotations and _images(spec) == _images(earlier):
+        spec = declined(spec)
     names = added(earlier)
     if not names or spec.type is not earlier.type:
         return spec
@@ -78,6 +96,10 @@ def inherited(spec: WorkloadSpec, earlier: WorkloadSpec) -> WorkloadSpec:
         for container in all_containers(earlier)
     }
     return _with_mounts(spec, mounts)
+
+
+def _images(spec: WorkloadSpec) -> list[str]:
+    return [container.image for container in all_containers(spec)]
 
 
 def _with_mounts(spec: WorkloadSpec, mounts: Mapping[str, list[VolumeMount]]) -> WorkloadSpec:

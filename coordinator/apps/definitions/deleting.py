@@ -44,7 +44,7 @@ async def delete_app(stage: Stage, namespace: str, request: pb.DeleteAppRequest)
     orphans = leftovers.orphans(left, ()) if request.keep_orphans else set()
 
     async def delete(name: members.Name) -> None:
-        await resources.delete(stage, namespace, name, erase_data=True)
+        await resources.delete(stage, namespace, name, erase_data=request.erase_data or request.volumes)
         changes[name] = "deleted"
 
     for name in reversed(resources.in_order(own)):

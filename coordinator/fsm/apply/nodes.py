@@ -8,6 +8,7 @@ from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import EnrollNode, RemoveNode, RenewCertificate, ReportNode, UpdateNode
 from cloudless.coordinator.core.health import online_hours
 from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.schemas import KEPT_FILES_SCHEMA
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm.apply.runs import remember_results
@@ -19,6 +20,7 @@ from cloudless.coordinator.workloads.core.records.priority import CAPACITY_REDUC
 from cloudless.coordinator.workloads.core.records.runs import is_result
 from cloudless.core.model import JoinToken, Node, NodeState, Replica, ReplicaPhase, Severity, Taint
 from cloudless.core.replacing import replace
+from cloudless.core.spec import WorkloadType
 from cloudless.core.syntax.labels import is_dns_label, is_label_key, is_label_value
 from cloudless.errors import AlreadyExists, FailedPrecondition, InvalidArgument, TokenRefused
 
@@ -281,6 +283,8 @@ def remove_node(t: Transition, command: RemoveNode) -> ApplyResult:
     """Removes the node with its replicas and abandons its volumes; replicas block this unless forced."""
     node = t.node(command.node_id)
     check_node_removal(t, node, abandon=command.abandon_volumes)
+    if versions.level(t.state) >= KEPT_FILES_SCHEMA:
+        _detach_finished(t, node)
     held = t.state.replicas_on(node.id)
     assigned = [replica.id for replica in held if not replica.stopping]
     # A lost node will never report its stopping replicas; on any other node, wait for them.
@@ -303,6 +307,16 @@ def remove_node(t: Transition, command: RemoveNode) -> ApplyResult:
     t.remove_node(node.id)
     t.emit("node.removed", f"node/{node.id}", f"removed with {len(held)} replica(s)" if held else "removed")
     return t.accepted("deleted")
+
+
+def _detach_finished(t: Transition, node: Node) -> None:
+    """Takes the finished replicas of services off the node. Their records stay, so that they do not run again."""
+    for replica in t.state.replicas_on(node.id):
+        is_service = t.state.workloads[replica.namespace, replica.workload].spec.type is not WorkloadType.SYSTEM
+        if is_service and replica.finished and not replica.stopping:
+            ended = tuple(replace(status, state="exited") for status in replica.status.containers)
+            status = replace(replica.status, address="", ports=(), containers=ended)
+            t.put_replica(replace(replica, node_id="", volumes=(), status=status))
 
 
 def _renew_others(t: Transition, gone: Collection[Replica]) -> None:

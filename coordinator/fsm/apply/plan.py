@@ -19,6 +19,7 @@ from cloudless.coordinator.fsm.apply.runs import check_stops, completed_indexes,
 from cloudless.coordinator.volumes.core import fencing
 from cloudless.coordinator.volumes.core.attachments import attach, attach_obstacle
 from cloudless.coordinator.volumes.core.inventory import has_volumes
+from cloudless.coordinator.workloads.core import kept_files
 from cloudless.coordinator.workloads.core.disruption_budgets import AllowedDisruptions
 from cloudless.coordinator.workloads.core.gpu_claims import gpu_obstacle
 from cloudless.coordinator.workloads.core.rebalance import may_replace
@@ -151,6 +152,7 @@ def _place(
         decision = headroom.admit(spec, decision)
     if decision.node_id:
         _assign(t, attach(t, replica, spec, decision.node_id), decision, fragment)
+        kept_files.inherit(t, t.state.replicas[replica.id])
         if planned.replaces:
             _emit_move(t, replica, decision)
     elif planned.replaces:
@@ -174,7 +176,7 @@ def _is_pending_one_of(replica: Replica, record: WorkloadRecord) -> bool:
     return (
         replica.workload == record.metadata.name
         and replica.namespace == record.metadata.namespace
-        and not replica.node_id
+        and not (replica.node_id or replica.finished)
     )
 
 

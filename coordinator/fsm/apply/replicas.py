@@ -8,7 +8,7 @@ from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ReportedReplica, ReportReplicas
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.workloads.core import image_digests
+from cloudless.coordinator.workloads.core import image_digests, kept_files
 from cloudless.coordinator.workloads.core.records import resources, runs
 from cloudless.core.model import Replica, ReplicaPhase, ReplicaStatus, Severity
 from cloudless.core.replacing import replace
@@ -36,7 +36,7 @@ def _report(t: Transition, node_id: str, report: ReportedReplica) -> str:
     if replica.node_id != node_id:
         return f"replica {replica.id} belongs to node {replica.node_id or '(none)'}"
     if report.gone:
-        return _gone(t, replica)
+        return _gone(t, replica, report.status)
     was, phase = replica.status.phase, report.status.phase
     if phase is None or was is None:
         return f"replica {replica.id} is reported without a phase"
@@ -60,7 +60,7 @@ def _report(t: Transition, node_id: str, report: ReportedReplica) -> str:
     return ""
 
 
-def _gone(t: Transition, replica: Replica) -> str:
+def _gone(t: Transition, replica: Replica, status: ReplicaStatus) -> str:
     """Removes a stopping replica that its node reports as gone, and returns "", or else why the report is ignored."""
     if not replica.stopping:
         return f"replica {replica.id} is still assigned"
@@ -73,6 +73,7 @@ def _gone(t: Transition, replica: Replica) -> str:
         node=replica.node_id,
         reason=replica.stop_reason,
     )
+    kept_files.remember(t, replica, status)
     t.remove_replica(replica)
     return ""
 

@@ -14,6 +14,7 @@ from cloudless.coordinator.core.commands import (
     EXISTS,
     AmendGeneration,
     DeleteWorkload,
+    PauseWorkloads,
     PutWorkload,
     RestartWorkload,
     ScaleWorkload,
@@ -25,7 +26,7 @@ from cloudless.coordinator.core.preconditions import expect_revision
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm.apply.admission import check_admission
 from cloudless.coordinator.volumes.core import writers
-from cloudless.coordinator.workloads.core import image_digests, preparation, stops
+from cloudless.coordinator.workloads.core import image_digests, kept_files, preparation, stops
 from cloudless.coordinator.workloads.core.generations import announce_rollout, next_generation
 from cloudless.coordinator.workloads.core.records import resources, rollouts, runs
 from cloudless.coordinator.workloads.core.scheduler import spread
@@ -132,6 +133,7 @@ def _adopt(t: Transition, workload: Metadata, revision: WorkloadRevision, genera
     for replica in t.state.replicas_of(workload.namespace, workload.name):
         if replica.generation == revision.generation and not replica.stopping:
             t.put_replica(replace(replica, generation=generation))
+    kept_files.follow_generation(t, workload, earlier=revision.generation, generation=generation)
 
 
 def _check_host_ports(t: Transition, spec: WorkloadSpec) -> None:
@@ -202,6 +204,12 @@ def start_workloads(t: Transition, command: StartWorkloads) -> ApplyResult:
         containers=command.containers,
         grace_ms=command.grace_ms,
     )
+    return t.outcome(before, revision=t.index)
+
+
+def pause_workloads(t: Transition, command: PauseWorkloads) -> ApplyResult:
+    before = t.state
+    stops.pause_workloads(t, command.namespace, command.names, paused=not command.resume)
     return t.outcome(before, revision=t.index)
 
 
@@ -311,6 +319,7 @@ COMMANDS: Final = (
     CommandType(AmendGeneration, amend_generation, since=17),
     CommandType(StopWorkloads, stop_workloads, since=_STOPS_SCHEMA),
     CommandType(StartWorkloads, start_workloads, since=_STOPS_SCHEMA),
+    CommandType(PauseWorkloads, pause_workloads, since=20),
     CommandType(DeleteWorkload, delete_workload, since=1),
     CommandType(RestartWorkload, restart_workload, since=1),
 )

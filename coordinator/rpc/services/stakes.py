@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.core import commands
+from cloudless.coordinator.core.schemas import KEPT_FILES_SCHEMA
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.dry_run import DryRun, DryRunResult
 from cloudless.coordinator.fsm.registry import TABLES
@@ -13,6 +14,7 @@ from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.services.usage import ask_nodes
 from cloudless.coordinator.volumes.core import at_stake
 from cloudless.coordinator.volumes.core.at_stake import NodeReports, Stake
+from cloudless.coordinator.workloads.core.kept_files import files_id
 from cloudless.coordinator.workloads.core.records.resources import template_of
 from cloudless.coordinator.workloads.core.scheduler.weights import weights_of
 from cloudless.coordinator.workloads.core.stops import restarting_with
@@ -64,12 +66,32 @@ async def stakes_of(backend: Backend, command: Any) -> list[Stake]:
 
 async def refuse_erasure(backend: Backend, command: object) -> None:
     """Raises FailedPrecondition (DataAtStake) if the command would erase protected data."""
+    state = backend.state
     if type(command) is commands.PutWorkload:  # the most frequent write; without replicas, it terminates none
         key = command.metadata.namespace, command.metadata.name
-        if key not in backend.state.replicas_by_workload:
+        if key not in state.replicas_by_workload and key not in state.workloads_with_files:
             return
-    if (stakes := await stakes_of(backend, command)) and (refusal := at_stake.refusal(stakes)) is not None:
+    if (refusal := at_stake.refusal([*_dropped(state, command), *await stakes_of(backend, command)])) is not None:
         raise refusal
+
+
+def _dropped(state: State, command: object) -> Iterable[Stake]:
+    """Returns the data of removed replicas that no replica could continue with after the command."""
+    match command:
+        case commands.PutWorkload(metadata=metadata, spec=spec):
+            record = state.workloads.get((metadata.namespace, metadata.name))
+            if record is not None and record.kept_files and template_of(record.spec) != template_of(spec):
+                return at_stake.erased_while_stopped(state, record)
+        case commands.DeleteWorkload() | commands.RestartWorkload():
+            if (record := state.workloads.get((command.namespace, command.name))) is not None:
+                return at_stake.erased_while_stopped(state, record)
+    return ()
+
+
+def _keeps_files(state: State, replica: Replica) -> bool:
+    """Returns whether the replica's successor gets its files after a stop."""
+    node = state.nodes.get(replica.node_id)
+    return node is not None and node.device.spec_schema >= KEPT_FILES_SCHEMA and bool(files_id(state, replica))
 
 
 def _exposed(state: State, command: object) -> Iterable[Replica]:
@@ -83,13 +105,16 @@ def _exposed(state: State, command: object) -> Iterable[Replica]:
             names = (metadata.name, *(other.metadata.name for other in restarting_with(state, *key)))
             return [replica for name in names for replica in state.replicas_of(metadata.namespace, name)]
         case commands.StopWorkloads() | commands.StartWorkloads():
-            return [replica for name in command.names for replica in state.replicas_of(command.namespace, name)]
+            replicas = (replica for name in command.names for replica in state.replicas_of(command.namespace, name))
+            return [replica for replica in replicas if not _keeps_files(state, replica)]
+        case commands.ApplyPlan(stops=stops):
+            return [state.replicas[stop.replica_id] for stop in stops if stop.replica_id in state.replicas]
+        case commands.DeleteWorkload(namespace=namespace, name=name):
+            return [replica for replica in state.replicas_of(namespace, name) if at_stake.may_lose_data(state, replica)]
         case commands.ScaleWorkload(namespace=namespace, name=name, replicas=replicas):
             record = state.workloads.get((namespace, name))
             return state.replicas_of(namespace, name) if record and replicas < record.spec.replicas else ()
-        case (
-            commands.DeleteWorkload() | commands.RestartWorkload() | commands.ControlRollout(action=RolloutAction.UNDO)
-        ):
+        case commands.RestartWorkload() | commands.ControlRollout(action=RolloutAction.UNDO):
             return state.replicas_of(command.namespace, command.name)
         case commands.UpdateNode():
             evicts = command.draining or command.set_taints or command.set_labels or command.remove_labels

@@ -5,12 +5,16 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.schemas import KEPT_FILES_SCHEMA
 from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.volumes.core.inventory import holds_data, users
 from cloudless.coordinator.volumes.core.snapshots import held_by, is_usable
+from cloudless.coordinator.workloads.core import kept_files
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
 from cloudless.core.containers.sources import IMAGE_RUNTIMES
-from cloudless.core.model import Replica
+from cloudless.core.containers.temporary_paths import is_temporary
+from cloudless.core.model import Replica, WorkloadRecord
 from cloudless.core.spec import WorkloadSpec, all_containers
 from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.core.translated import image_volumes
@@ -95,7 +99,7 @@ def ended(before: State, after: State) -> list[Replica]:
 
 def has_started(replica: Replica) -> bool:
     """Returns whether the replica has reported containers and is not stopping."""
-    return bool(replica.status.containers) and not replica.stopping
+    return bool(replica.node_id and replica.status.containers) and not replica.stopping
 
 
 def erased_with(state: State, replicas: Iterable[Replica], reports: NodeReports) -> Iterator[Stake]:
@@ -109,9 +113,11 @@ def erased_with(state: State, replicas: Iterable[Replica], reports: NodeReports)
         is_compose = COMPOSE_SERVICE in state.workloads[replica.namespace, replica.workload].metadata.labels
         found = [("ephemeral", path, is_compose) for path in _ephemeral_paths(spec)]
         if replica.id in reports.image_volumes:
-            found += [("image", path, spec.type not in RUN_TYPES) for path in reports.image_volumes[replica.id]]
+            is_service = spec.type not in RUN_TYPES and spec.batch is None
+            paths = reports.image_volumes[replica.id]
+            found += [("image", path, is_service and (is_compose or not is_temporary(path))) for path in paths]
         elif replica.status.runtime in IMAGE_RUNTIMES and not has_no_image_volumes(state, replica, spec):
-            found.append(("image", "", is_compose))
+            found.append(("image", "", spec.type not in RUN_TYPES and spec.batch is None))
         for kind, path, lasting in found:
             protected = lasting and (replica.id, path) not in reports.unwritten
             where = replica.node_id, (replica.workload,), replica.id
@@ -121,13 +127,32 @@ def erased_with(state: State, replicas: Iterable[Replica], reports: NodeReports)
 def _ephemeral_paths(spec: WorkloadSpec) -> list[str]:
     """Returns the mount paths of a workload's ephemeral volumes that are on disk."""
     on_disk = {volume.name for volume in spec.volumes if volume.ephemeral and not volume.ephemeral.memory}
-    mounts = [mount for container in all_containers(spec) for mount in container.volume_mounts]
+    mounts = [mount for container in all_containers(spec) for mount in container.volume_mounts if not mount.read_only]
     return sorted({mount.name: mount.mount_path for mount in reversed(mounts) if mount.name in on_disk}.values())
 
 
 def has_no_image_volumes(state: State, replica: Replica, spec: WorkloadSpec) -> bool:
-    """Returns whether the replica's agent starts no container before each VOLUME has a persistent volume."""
-    return image_volumes.keeps(spec) and state.nodes[replica.node_id].device.spec_schema >= image_volumes.SCHEMA
+    """Returns whether each VOLUME of the replica's images is known to have a persistent volume."""
+    node = state.nodes.get(replica.node_id)
+    if node is None:
+        return True
+    if min(node.device.spec_schema, versions.schema_of_all(state)) >= KEPT_FILES_SCHEMA:
+        return not any(container.has_image_volumes for container in replica.status.containers)
+    return image_volumes.keeps(spec) and node.device.spec_schema >= image_volumes.SCHEMA
+
+
+def may_lose_data(state: State, replica: Replica) -> bool:
+    """Returns whether the replica could have protected data, if its node does not say otherwise."""
+    return any(stake.protected for stake in erased_with(state, [replica], NodeReports()))
+
+
+def erased_while_stopped(state: State, record: WorkloadRecord) -> Iterator[Stake]:
+    """Yields the volumes among the files that the workload's removed replicas have left (`kept_files`)."""
+    namespace, name = record.metadata.namespace, record.metadata.name
+    paths = _ephemeral_paths(record.spec) if COMPOSE_SERVICE in record.metadata.labels else []
+    for files in kept_files.usable(state, record):
+        for path in (*paths, *(["the image's VOLUME"] if files.has_image_volumes and files.written else ())):
+            yield Stake(namespace, "image", path, Effect.ERASED, files.node_id, (name,), files.id, protected=True)
 
 
 def _persistent(

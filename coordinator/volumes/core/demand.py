@@ -16,6 +16,7 @@ from cloudless.resources.volume import thin
 from cloudless.resources.volume.model import INITIAL_BYTES, PersistentVolume, VolumePhase, VolumeSpec, is_external
 from cloudless.resources.volume.transfer import PAUSED, TransferPhase
 from cloudless.resources.volumesnapshot.model import VolumeSnapshot
+from cloudless.wording import listed
 
 
 @quick_frozen
@@ -158,8 +159,11 @@ def _remedy(state: State, lost: PersistentVolume) -> str:
         if (copy := found_copies.newest_kept(state, lost)) is not None:
             name, node_id = copy.metadata.name, copy.status.node_id
             return f"{node_id} has a copy: apply volume {name} with spec.node: {node_id}, and use that"
-        if maintenance_of(state).suspended(lost.revision):
-            return "it may have moved after the restored backup was taken: bring every node online, so that it is found"
+        away = sorted(node_id for node_id in state.nodes if not state.is_ready(node_id))
+        if away and maintenance_of(state).suspended(lost.revision):
+            return f"it may have moved after the restored backup was taken: bring {listed(away)} online to find it"
+    if latest_snapshot(state, lost) is not None:
+        return f"to continue from its snapshot, run `cloudlessctl volume failover {lost.metadata.name}`"
     return "to start with an empty one, delete the volume"
 
 

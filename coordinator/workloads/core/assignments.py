@@ -5,18 +5,22 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from cloudless.coordinator.access.core.policy import grants
 from cloudless.coordinator.access.core.policy.placement import allows_unsandboxed, policies_of
 from cloudless.coordinator.access.core.policy.signing import asks_for_signatures, signatures_of
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.outcome import Change
+from cloudless.coordinator.core.schemas import KEPT_FILES_SCHEMA
 from cloudless.coordinator.core.state import State, WorkloadKey, spec_of_generation
 from cloudless.coordinator.volumes.core.attachments import current_attachments
 from cloudless.coordinator.volumes.core.inventory import nodes_holding, share_secrets
 from cloudless.coordinator.volumes.core.tasks import nodes_with_new_tasks
 from cloudless.coordinator.volumes.core.transfers import fails_over, with_volume_lease
+from cloudless.coordinator.workloads.core import kept_files
 from cloudless.coordinator.workloads.core.config_maps import config_maps_of, nodes_using
 from cloudless.coordinator.workloads.core.image_digests import digests_of, digests_of_replica
 from cloudless.coordinator.workloads.core.records.runs import is_result
 from cloudless.coordinator.workloads.core.records.start_order import STOPPED
 from cloudless.core import unsandboxed
 from cloudless.core.batch import BATCH_LABEL
+from cloudless.core.containers import attached_runs
 from cloudless.core.containers.references import reads_labels, secret_names
 from cloudless.core.model import Assignment, Replica, SignatureDemand
 from cloudless.core.ordinals import INDEX_KEY, INDEX_VARIABLE, ordinal_labels, replica_name
@@ -34,6 +38,7 @@ from cloudless.core.spec import (
 )
 from cloudless.core.syntax.label_matching import replica_labels
 from cloudless.core.syntax.labels import COMPOSE_SERVICE
+from cloudless.core.translated import image_volumes
 from cloudless.resources.hostgrant.model import HostGrant
 
 
@@ -50,6 +55,7 @@ def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
     assignments = []
     node = state.nodes.get(node_id)
     has_proot = node is not None and any(runtime.name == unsandboxed.RUNTIME for runtime in node.device.runtimes)
+    is_current = versions.level(state) >= KEPT_FILES_SCHEMA
     for replica in state.replicas_on(node_id):
         spec = with_volume_lease(state, replica, state.spec_of(replica) or WorkloadSpec())
         if replica.stop_reason == STOPPED:
@@ -79,6 +85,10 @@ def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
                 granted_paths=_granted_paths(state, node_id) if grant else (),
                 more_capabilities=_more_capabilities(state, record.metadata, spec) if record else (),
                 unsandboxed=has_proot and record is not None and allows_unsandboxed(state, record.metadata, spec),
+                keeps_layers=record is not None and kept_files.keeps_layers(record.metadata, spec),
+                files_id=kept_files.files_id(state, replica),
+                requests_volumes=is_current and record is not None and image_volumes.is_implied(record.metadata, spec),
+                paused=replica.paused,
             )
         )
     return tuple(assignments)
@@ -92,7 +102,7 @@ def _with_stop_grace(grace_ms: int, spec: WorkloadSpec) -> WorkloadSpec:
 @remembered  # the replicas of a generation then share one spec, which is compared and encoded once
 def _spec_for_node(spec: WorkloadSpec) -> WorkloadSpec:
     """Returns the spec without the replica count, the rollout and the ordinals' settings, which nodes do not need."""
-    return replace(spec, replicas=0, rollout=Rollout(), ordinals=spec.ordinals and Ordinals())
+    return replace(attached_runs.for_node(spec), replicas=0, rollout=Rollout(), ordinals=spec.ordinals and Ordinals())
 
 
 def _with_index(replica: Replica, spec: WorkloadSpec) -> WorkloadSpec:
@@ -189,9 +199,12 @@ def nodes_to_notify(before: State, after: State, changes: Sequence[Change]) -> t
             old, new = before.replicas.get(change.key), after.replicas.get(change.key)
             if not _same_assignment(old, new):
                 nodes.update(replica.node_id for replica in (old, new) if replica is not None)
-        elif change.kind == "workload" and not same_for_nodes(before, after, (change.namespace, change.key)):
-            for replica_id in after.replicas_by_workload.get((change.namespace, change.key), ()):
-                nodes.add(after.replicas[replica_id].node_id)
+        elif change.kind == "workload":
+            key = (change.namespace, change.key)
+            if key in before.workloads_with_files:
+                nodes.update(files.node_id for files in before.workloads[key].kept_files)
+            if not same_for_nodes(before, after, key):
+                nodes.update(after.replicas[replica].node_id for replica in after.replicas_by_workload.get(key, ()))
         elif change.kind == "policy" and _is_read_by_nodes(before, after, change):
             nodes.update(after.replicas_by_node)
         elif change.kind == grants.KIND:
@@ -245,9 +258,10 @@ def _same_assignment(before: Replica | None, after: Replica | None) -> bool:
     """Returns whether a replica's change leaves its assignment unchanged."""
     if before is None or after is None:
         return before is after
-    return (before.node_id, before.generation, before.stopping, before.stop_reason) == (
+    return (before.node_id, before.generation, before.stopping, before.stop_reason, before.paused) == (
         after.node_id,
         after.generation,
         after.stopping,
         after.stop_reason,
+        after.paused,
     )

@@ -1,14 +1,11 @@
 """Turns a user's request to delete a replica into a plan. Its workload then replaces the replica as after any stop."""
 
-from typing import Final
-
 from cloudless.coordinator.core.commands import ApplyPlan, PlannedStop
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workloads.core.kept_files import DELETED
 from cloudless.coordinator.workloads.core.records import runs
 from cloudless.core.model import Replica
 from cloudless.errors import FailedPrecondition
-
-REASON: Final = "Deleted"
 
 
 def deletion_plan(state: State, replica: Replica) -> ApplyPlan:
@@ -23,4 +20,4 @@ def deletion_plan(state: State, replica: Replica) -> ApplyPlan:
             remedy="wait for the run to finish, or delete the workload",
         )
     # A plan without `planned_at_index` stops the replica unconditionally, and every log schema can express it.
-    return ApplyPlan(replica.namespace, replica.workload, stops=(PlannedStop(replica.id, REASON),))
+    return ApplyPlan(replica.namespace, replica.workload, stops=(PlannedStop(replica.id, DELETED),))

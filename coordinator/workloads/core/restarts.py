@@ -4,10 +4,12 @@ from collections.abc import Collection, Iterator
 
 from cloudless.coordinator.core.failing import failing_reason
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workloads.core.kept_files import leaves_files
 from cloudless.coordinator.workloads.core.preparation import live_replicas, running_generation
 from cloudless.coordinator.workloads.core.reconcile.dependencies import awaited_after_restart
 from cloudless.coordinator.workloads.core.records import rollouts
 from cloudless.coordinator.workloads.core.records.rollouts import serving_revision
+from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes
 from cloudless.coordinator.workloads.core.start_obstacles import start_obstacle
 from cloudless.core.model import ReplicaPhase, WorkloadRecord, WorkloadRevision
 from cloudless.core.replacing import replace
@@ -52,7 +54,7 @@ class _Restart:
     def _of_either_version(self, record: WorkloadRecord) -> str:
         """Returns why the newest version cannot start, or the obstacle of the previous one if that would replace it."""
         held = record.preparation.message if record.preparation and record.preparation.reason else ""
-        why = held or self._of_spec(record) or next(self._of_dependencies(record), "")
+        why = held or self._of_spec(record) or self._of_files(record) or next(self._of_dependencies(record), "")
         previous = _restored(record)
         return self._of_spec(replace(record, spec=previous.spec)) if why and previous is not None else why
 
@@ -60,6 +62,15 @@ class _Restart:
         """Returns why the record's own spec cannot start, or ""."""
         found = start_obstacle(self._state, record, now_ms=self._now_ms)
         return found.message if found else ""
+
+    def _of_files(self, record: WorkloadRecord) -> str:
+        """Returns why no replica could get back to the files of its containers, or ""."""
+        if not leaves_files(self._state, record.metadata, record.spec):
+            return ""
+        homes = {replica.node_id for replica in live_replicas(self._state, record)}
+        if not homes or not homes.isdisjoint(eligible_nodes(self._state, record.metadata, record.spec)):
+            return ""
+        return f"node {min(homes)}, which has the files of its containers, does not accept a new replica"
 
     def _of_dependencies(self, record: WorkloadRecord) -> Iterator[str]:
         """Yields why each dependency would keep the workload from starting after the restart."""

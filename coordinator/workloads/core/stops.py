@@ -110,6 +110,16 @@ def start_workloads(
         t.put_workload(replace(record, updated_at_ms=t.now_ms))
 
 
+def pause_workloads(t: Transition, namespace: str, names: Collection[str], *, paused: bool) -> None:
+    """Freezes or thaws the placed replicas of each workload. Raises what `stop_workloads` raises."""
+    for record in _records(t, namespace, names, USER):
+        replicas = t.state.replicas_of(namespace, record.metadata.name)
+        for replica in (r for r in replicas if may_run(r) and not r.stopping and r.paused != paused):
+            t.put_replica(replace(replica, paused=paused))
+            word = "paused" if paused else "unpaused"
+            t.emit_replica(f"replica.{word}", replica, f"{word} by {USER}", node=replica.node_id)
+
+
 def restart_dependents(t: Transition, namespace: str, name: str) -> None:
     """Replaces the running replicas of the workloads that restart with this one, once it meets their condition."""
     for record in restarting_with(t.state, namespace, name):
@@ -156,9 +166,13 @@ def _has_finished(job: WorkloadRecord) -> bool:
 def _end_replicas(t: Transition, record: WorkloadRecord, *, exited: bool, running: bool) -> bool:
     """Stops the workload's exited or running replicas, except those of runs, and returns whether it stopped any."""
     replicas = t.state.replicas_of(record.metadata.namespace, record.metadata.name)
-    ended = [r for r in replicas if r.node_id and not (r.stopping or r.run) and (exited if r.finished else running)]
+    begun = (r for r in replicas if (r.node_id or r.finished) and not (r.stopping or r.run))
+    ended = [r for r in begun if (exited if r.finished else running)]
     for replica in ended:
-        t.put_replica(replace(replica, stopping=True, stop_reason=STOPPED))
+        if replica.node_id:
+            t.put_replica(replace(replica, stopping=True, stop_reason=STOPPED))
+        else:
+            t.remove_replica(replica)
     return bool(ended)
 
 

@@ -127,7 +127,7 @@ def _active_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
         phase = replica.status.phase
         running += phase in _RUNS
         ready += phase is ReplicaPhase.READY and state.is_ready(replica.node_id)
-        pending += not replica.node_id
+        pending += phase is ReplicaPhase.PENDING
         updated += replica.generation == record.generation
     finished = [replica for replica in replicas if replica.finished and replica.generation == record.generation]
     failed = [replica for replica in finished if replica.status.phase is ReplicaPhase.FAILED]
@@ -218,7 +218,7 @@ def _phase(
         return WorkloadPhase.TERMINATING
     if ready >= desired and updated >= desired and updated == len(replicas) + sum(steady.values()):
         return WorkloadPhase.AVAILABLE
-    if replicas and not steady and not any(r.node_id for r in replicas):
+    if replicas and not steady and not any(r.node_id or r.finished for r in replicas):
         return WorkloadPhase.PENDING
     if ReplicaPhase.FAILED in phases:
         return WorkloadPhase.DEGRADED if ready else WorkloadPhase.FAILED
@@ -236,7 +236,7 @@ def _message(state: State, replicas: Sequence[Replica]) -> str:
         return f"{len(failed)} failed{f' with exit code {code}' if code else ''}: {why}"
     if frozen := describe_frozen(state, replicas):
         return frozen
-    pending = [r for r in replicas if not r.node_id]
+    pending = [r for r in replicas if not (r.node_id or r.finished)]
     if pending:
         leaving = sorted({r.node_id for r in replicas if r.node_id and _drains(state, r)})
         whose = f" to replace replicas on draining {', '.join(leaving[:5])}" if leaving else ""

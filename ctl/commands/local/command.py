@@ -20,7 +20,7 @@ from cloudless.ctl.commands.backup import key as recovery_key
 from cloudless.ctl.commands.backup import recover
 from cloudless.ctl.commands.config import change_contexts
 from cloudless.ctl.commands.doctor.from_outside import OPEN, is_for_others, states
-from cloudless.ctl.commands.local import reach, replica_data
+from cloudless.ctl.commands.local import reach
 from cloudless.ctl.commands.local.computer import ROLES, Computer, LocalInstallation, layout_of, leave_sudo
 from cloudless.ctl.commands.machine import checks, preflight, published_ports, roles
 from cloudless.ctl.commands.machine.layout import SYSTEM, Layout
@@ -358,16 +358,19 @@ def _note_all(app: App, lines: Sequence[str]) -> None:
 
 
 @command("stop")
-def stop(app: App, *, erase_data: options.EraseData = False, format: options.DataOutput = "table") -> None:
+def stop(
+    app: App,
+    *,
+    erase_data: Annotated[bool, typer.Option("--erase-data", hidden=True)] = False,
+    format: options.DataOutput = "table",
+) -> None:
     """Stop Cloudless on this computer, and delete nothing.
 
     The coordinator, the node and its replicas stop, and do not start at boot. Replicas on other devices keep running,
     but without a coordinator nothing new is scheduled. `cloudlessctl start` continues where this left off. To only take
     the computer back from the fabric's work, run `cloudless-agent owner pause`.
 
-    A coordinator on another machine replaces this node's replicas, which erases their data outside persistent volumes.
-    If that coordinator reports such data, the command refuses without --erase-data. If it cannot be asked, the command
-    only warns.
+    A service that has a volume here, or has written files here, waits for this computer. Others may move.
 
     \b
     cloudlessctl stop
@@ -387,8 +390,6 @@ def stop(app: App, *, erase_data: options.EraseData = False, format: options.Dat
                 remedy="run `deployments/install --stop` in a source tree",
             )
         flags = ["--stop", "--user"] if layout.for_user else ["--stop"]
-        if not erase_data and replica_data.protect(app, computer):
-            computer.run('exec sh "$@"', installer, *flags, "--role", "coordinator")
         said += computer.run('exec sh "$@"', installer, *flags, on_line=app.note).splitlines()
     if said:
         app.note("# to start it again, run: cloudlessctl start")

@@ -85,7 +85,7 @@ def unplaced(app: App, replicas: Mapping[str, Key]) -> dict[Key, int]:
     wanted = Counter(replicas.values())
     every = list_replicas(app) if wanted else []
     pending = Counter(
-        (replica.namespace, replica.workload) for replica in every if not replica.node_id and not replica.stopping
+        (replica.namespace, replica.workload) for replica in every if not (replica.node_id or replica.finished)
     )
     return {key: min(count, pending[key]) for key, count in sorted(wanted.items()) if pending[key]}
 

@@ -24,8 +24,8 @@ def _get_replica(app: App, name: str) -> types_pb2.Replica:
     return rpc.GetReplica(app.client, request).replica
 
 
-def _delete_replica(app: App, namespace: str, name: str, _force: bool) -> None:
-    rpc.DeleteReplica(app.client, control_pb2.DeleteReplicaRequest(namespace=namespace, id=name))
+def _delete_replica(app: App, namespace: str, name: str, erase_data: bool) -> None:
+    rpc.DeleteReplica(app.client, control_pb2.DeleteReplicaRequest(namespace=namespace, id=name, erase_data=erase_data))
 
 
 REPLICA: Final = Resource(

@@ -47,7 +47,7 @@ def describe(app: App, item: types_pb2.Workload) -> Iterator[str]:
         from cloudless.ctl.resources.workload import traffic
 
         yield from traffic.described(app, namespace, [name])
-    nowhere = [replica for replica in replicas if not replica.node_id and not replica.stopping]
+    nowhere = [replica for replica in replicas if not (replica.node_id or replica.finished)]
     if nowhere:
         more = f" (and {len(nowhere) - 1} more like it)" if len(nowhere) > 1 else ""
         yield from block(f"Why {nowhere[0].id} is not placed{more}", placement(nowhere[0].placement))

@@ -70,7 +70,8 @@ def shifted(mounts: Sequence[Any], users: UserNamespace) -> Sequence[types_pb2.M
         finally:
             os.close(namespace)
         upper = os.stat(options["upperdir"])
-        os.chown(options["upperdir"], users.first_id + upper.st_uid, users.first_id + upper.st_gid)
+        if upper.st_uid < users.first_id:  # a kept layer has its owner already
+            os.chown(options["upperdir"], users.first_id + upper.st_uid, users.first_id + upper.st_gid)
     except OSError as error:
         release(users.layers)
         raise _unsupported_error(error) from None

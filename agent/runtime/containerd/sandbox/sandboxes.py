@@ -111,7 +111,8 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
             raise InvalidArgument("containerd runs images, not host processes", reason="FeatureMissing")
         context = sandbox.spec.security_context
         host_network = bool(context and context.host_network)
-        first_user = self._ids.allocate(replica) if context and context.host_users is False else 0
+        has_users = context is not None and context.host_users is False
+        first_user = self._ids.allocate(replica, like=sandbox.files_id) if has_users else 0
         ports = tuple(
             PortBinding(port.name, port.container_port, port.host_port, port.protocol)
             for container in running_containers(sandbox.spec)

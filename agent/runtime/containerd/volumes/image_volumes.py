@@ -14,6 +14,7 @@ from cloudless.agent.runtime.containerd.volumes import storage
 from cloudless.agent.runtime.containerd.volumes.rootfs import Entry, RootFilesystem
 from cloudless.agent.runtime_api import VolumesRequested
 from cloudless.agent.volumes import fs_group
+from cloudless.core.containers.temporary_paths import is_temporary
 from cloudless.core.rules.volume import mount_path_problem
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.core.translated import image_volumes as keeping
@@ -68,6 +69,12 @@ def with_kept(image_config: Mapping[str, object], spec: WorkloadSpec, container:
     if keeping.keeps(spec) and (missing := declared(image_config, container)):
         raise VolumesRequested(tuple(missing[:_REQUESTED_MAX]))
     return container
+
+
+def request_lasting(image_config: Mapping[str, object], container: Container) -> None:
+    """Raises VolumesRequested for the `VOLUME`s without a volume, except for directories of temporary files."""
+    if missing := [path for path in declared(image_config, container) if not is_temporary(path)]:
+        raise VolumesRequested(tuple(missing[:_REQUESTED_MAX]))
 
 
 def fill(seed: Seed, image: RootFilesystem, *, first_id: int) -> None:

@@ -1,9 +1,9 @@
 """Manages replica storage: ephemeral volumes, size-limited writable layers, and injected files.
 
-A replica's storage is in one directory that is removed with it. Storage with a limit is a separate file system in a
-sparse file, mounted from a loop device. The kernel rejects any write beyond the limit (ENOSPC), and the file uses only
-as much disk as was written. Unlike project quotas, this works on any file system. A device without loop devices uses
-plain directories and measures them periodically (`over_limit`).
+A replica's storage is in one directory that is removed with it, apart from what is set aside for its successor.
+Storage with a limit is a separate file system in a sparse file, mounted from a loop device. The kernel rejects any
+write beyond the limit (ENOSPC), and the file uses only as much disk as was written. Unlike project quotas, this works
+on any file system. A device without loop devices uses plain directories and measures them periodically (`over_limit`).
 """
 
 import contextlib
@@ -29,7 +29,7 @@ from cloudless.host.files import put_in_place, sync_directory
 from cloudless.host.trees import empty_tree, remove_tree
 from cloudless.observe.redaction import SecretValues
 
-# Minimal overhead: no journal, because this data need not survive a crash of the device.
+# No journal, which would take much of a small limit. The file system is checked instead before it is mounted again.
 _MAKE: Final = ("mkfs.ext4", "-q", "-F", "-m", "0", "-O", "^has_journal,^resize_inode")
 _MAKE_OPTIONS: Final = ("-E", "lazy_itable_init=1,nodiscard")
 _TIMEOUT_S: Final = 30
@@ -56,6 +56,8 @@ def why_no_limits() -> str:
 VOLUMES: Final = "secrets"
 VARIABLES: Final = "variables"
 _ACCOUNT: Final = "account"
+_KEPT: Final = ".kept"  # has a directory for each id of files that are set aside
+_LASTING: Final = ("layers", "volumes", "seeded")  # the parts of a replica's storage that can be set aside
 
 
 class Storage:
@@ -101,6 +103,9 @@ class Storage:
             folder.chmod(0o755)
             os.chown(folder, owner, owner)
         return folder, marker
+
+    def has_image_volumes(self, replica_id: str, container: str) -> bool:
+        return (self._root / replica_id / "layers" / container / "volumes").exists()
 
     def seed_marker(self, replica_id: str, name: str) -> Path:
         """Returns the path of the file that exists once a volume has been filled from an image. No container can reach
@@ -167,11 +172,14 @@ class Storage:
         if values:
             self._redacted[replica_id] = SecretValues(values, replica=replica_id)
 
-    def layer(self, replica_id: str, container: str, *, size_bytes: int) -> Path:
-        """Prepares and returns the writable directory of a container's next attempt. It is empty, except for the
-        image's volumes. The previous attempt must have ended. Raises
+    def layer(self, replica_id: str, container: str, *, size_bytes: int, keep: bool = False) -> Path:
+        """Prepares and returns the writable directory of a container's next attempt. Without `keep` it is empty, except
+        for the image's volumes. The previous attempt must have ended. Raises
         FailedPrecondition(reason="StorageUnavailable")."""
         folder = self._root / replica_id / "layers" / container
+        if keep:
+            self._folder(folder, size_bytes)
+            return folder
         markers = self.seed_marker(replica_id, f"{container}.*")
         if not any(markers.parent.glob(markers.name)):
             _remove(folder)
@@ -204,7 +212,28 @@ class Storage:
 
     def known(self) -> set[str]:
         """Returns the ids of the replicas that have any storage here."""
-        return set(os.listdir(self._root)) if self._root.is_dir() else set()
+        return set(os.listdir(self._root)) - {_KEPT} if self._root.is_dir() else set()
+
+    def kept(self) -> set[str]:
+        """Returns the ids of the files that are set aside."""
+        return {directory.name for directory in self._root.glob(f"{_KEPT}/*")}
+
+    def set_aside(self, replica_id: str, files_id: str) -> None:
+        """Moves the replica's layers and ephemeral volumes out of its storage. Idempotent. Raises OSError."""
+        own = self._root / replica_id
+        for folder in (*own.glob("layers/*"), *own.glob("volumes/*")):
+            _unmount(folder)
+        _move(own, self._root / _KEPT / files_id)
+
+    def take_over(self, replica_id: str, files_id: str) -> None:
+        """Moves the files that were set aside, if any, into the replica's storage. Raises as `volume` does."""
+        try:
+            _move(self._root / _KEPT / files_id, self._root / replica_id)
+        except OSError as error:
+            raise _unavailable(self._root / replica_id, error) from None
+
+    def discard(self, files_id: str) -> None:
+        remove_tree(self._root / _KEPT / files_id, ignore_errors=True)
 
     def remove(self, replica_id: str) -> None:
         """Deletes the replica's storage. Idempotent."""
@@ -220,6 +249,7 @@ class Storage:
         """Removes the storage of every replica, and then the root directory if it is empty."""
         for replica_id in self.known():
             self.remove(replica_id)
+        remove_tree(self._root / _KEPT, ignore_errors=True)
         with contextlib.suppress(OSError):
             self._root.rmdir()
 
@@ -317,6 +347,8 @@ def _mount(folder: Path, size_bytes: int) -> None:
             file.truncate(size_bytes)
         _run(*_MAKE, *_MAKE_OPTIONS, str(partial))
         put_in_place(partial, image)
+    else:
+        _run("e2fsck", "-y", str(image), accepted=(0, 1, 2))  # does nothing if it was unmounted cleanly
     _run("mount", "-t", "ext4", "-o", "loop,nosuid,nodev,noatime", str(image), str(folder))
     with contextlib.suppress(OSError):
         (folder / "lost+found").rmdir()
@@ -334,10 +366,23 @@ def _used_bytes(folder: Path) -> int:
     return int(words[0]) * 1024 if words and words[0].isdecimal() else 0
 
 
-def _remove(folder: Path) -> None:
-    """Unmounts and removes a directory. The loop device is released with its last mount."""
+def _move(source: Path, target: Path) -> None:
+    """Moves the lasting parts of one storage directory to another, durably."""
+    for part in (part for part in _LASTING if (source / part).exists() and not (target / part).exists()):
+        target.mkdir(parents=True, exist_ok=True, mode=0o711)
+        (source / part).rename(target / part)
+        sync_directory(target)
+
+
+def _unmount(folder: Path) -> None:
+    """Unmounts a directory, if it is mounted. The loop device is released with its last mount."""
     while os.path.ismount(folder):
         if linux.libc.umount2(os.fsencode(folder), 0) != 0:
             linux.checked(linux.libc.umount2(os.fsencode(folder), linux.MNT_DETACH), str(folder))
+
+
+def _remove(folder: Path) -> None:
+    """Unmounts and removes a directory."""
+    _unmount(folder)
     folder.with_name(folder.name + _SUFFIX).unlink(missing_ok=True)
     remove_tree(folder, ignore_errors=True)

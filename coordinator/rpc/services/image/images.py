@@ -10,6 +10,7 @@ import structlog
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.access.core.policy.images import image_name
+from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import CLUSTER_OPERATOR, CLUSTER_VIEWER
 from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, required
 from cloudless.coordinator.rpc.call import current
@@ -25,11 +26,13 @@ from cloudless.coordinator.rpc.services.image.held_images import holders_of
 from cloudless.coordinator.rpc.services.image.imported_images import ArchiveSummary
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.coordinator.sessions.channels import Channel
+from cloudless.core.containers.image_ages import EVER_MS
 from cloudless.core.oldest_release import is_outdated
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, ResourceExhausted
 
 PROGRESS_BYTES: Final = 4 * 2**20
 IMAGES_MAX: Final = 5000  # maximum images in one node's response
+_REFERENCES_MAX: Final = 500
 _NAMED_MAX: Final = 5
 
 ImportStream = GrpcMessageStream[pb.ImportImageResponse, pb.ImportImageRequest]
@@ -95,12 +98,31 @@ class Images(BaseHandlers):
                 reason="HeldImagesAtStake",
                 remedy="run `cloudlessctl upgrade`, or add --force",
             )
-        opening = session_pb2.OpenChannel(prune_images=session_pb2.PruneImagesOpen(unused_for_ms=request.unused_for_ms))
+        order = session_pb2.PruneImagesOpen(unused_for_ms=request.unused_for_ms)
+        if request.references:
+            order.references.extend(await asyncio.to_thread(_released, self._backend.state, request))
+            if not order.references:
+                return pb.PruneImagesResponse()
+            order.unused_for_ms = EVER_MS  # an agent that does not know `references` then removes nothing
+        opening = session_pb2.OpenChannel(prune_images=order)
         async with await self._backend.hub.open_channel(node.id, opening) as channel:
             images = await _images(channel)
         names = [image.reference for image in images]
         log.info("image.pruned", caller=current().caller.actor, node=node.id, images=names)
         return pb.PruneImagesResponse(images=images)
+
+
+def _released(state: State, request: pb.PruneImagesRequest) -> list[str]:
+    """Returns the requested images that only the releasing app holds, if anything does."""
+    if len(request.references) > _REFERENCES_MAX:
+        raise InvalidArgument(f"name at most {_REFERENCES_MAX} images", reason="TooManyImages")
+    holders = holders_of(state, map(image_name, request.references))
+    own = f" of app {request.releasing_app}"
+    return [
+        reference
+        for reference in request.references
+        if all(holder.endswith(own) for holder in holders.get(image_name(reference), ()))
+    ]
 
 
 async def _listed(backend: Backend, node_id: str) -> list[session_pb2.ImageInfo]:

@@ -23,7 +23,7 @@ from cloudless.coordinator.rpc.services.channels import (
     start_message,
     uploading,
 )
-from cloudless.coordinator.rpc.services.usage import CONTAINERS_MAX, usage_by_node
+from cloudless.coordinator.rpc.services.usage import CONTAINERS_MAX, ask_nodes, usage_by_node
 from cloudless.coordinator.rpc.services.workload.logs_exec import LogsAndExec
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.core.model import ReplicaPhase, Role
@@ -129,6 +129,17 @@ class ReplicaAccess(LogsAndExec):
                 remedy=f"see `cloudlessctl describe volume {name}`",
             )
         return volume
+
+    async def ListProcesses(self, request: pb.ListProcessesRequest, context: object) -> pb.ListProcessesResponse:
+        """Asks the nodes for the processes of the workload's replicas, and lists the nodes that failed."""
+        replicas = self._backend.state.replicas_of(namespace_or_default(request.namespace), request.workload)
+        running = (replica for replica in replicas if replica.status.phase in _RUNNING)
+        response = pb.ListProcessesResponse()
+        for answer in await ask_nodes(self._backend.hub, running, session_pb2.UsageOpen(processes=True)):
+            if answer.failure:
+                response.unreached.add(node_id=answer.node_id, message=answer.failure)
+            response.containers.extend(usage for usage in answer.containers if usage.replica_id in answer.replica_ids)
+        return response
 
     async def GetUsage(self, request: pb.GetUsageRequest, context: object) -> pb.GetUsageResponse:
         """Asks the nodes for the matching running replicas' usage, and lists the nodes that failed."""

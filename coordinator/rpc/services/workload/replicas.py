@@ -11,6 +11,7 @@ from cloudless.coordinator.rpc.backend import BaseHandlers, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.records import listing, watching
 from cloudless.coordinator.rpc.records.collection import REPLICAS
+from cloudless.coordinator.rpc.services.stakes import refuse_erasure
 from cloudless.coordinator.workloads.core.replica_deletion import deletion_plan
 from cloudless.core.model import Replica
 
@@ -21,7 +22,10 @@ class Replicas(BaseHandlers):
 
     async def DeleteReplica(self, request: pb.DeleteReplicaRequest, context: object) -> pb.DeleteReplicaResponse:
         replica = self._exact_replica(request.namespace, request.id)
-        await self._backend.write(deletion_plan(self._backend.state, replica))
+        plan = deletion_plan(self._backend.state, replica)
+        if not request.erase_data and not self._backend.remembers():
+            await refuse_erasure(self._backend, plan)
+        await self._backend.write(plan)
         return pb.DeleteReplicaResponse()
 
     async def ListReplicas(self, request: pb.ListReplicasRequest, context: object) -> pb.ListReplicasResponse:

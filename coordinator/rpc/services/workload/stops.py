@@ -6,8 +6,10 @@ from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core import commands
+from cloudless.coordinator.core.schemas import KEPT_FILES_SCHEMA
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations
+from cloudless.coordinator.rpc.services.stakes import refuse_erasure
 from cloudless.coordinator.rpc.services.workload.admission import Admissions
 from cloudless.coordinator.rpc.services.workload.workloads import BATCH_MAX, changed
 from cloudless.coordinator.workloads.core.restarts import require_return
@@ -34,6 +36,9 @@ class Stops(BaseHandlers):
                     what = f"node {node.id} runs an earlier release, which cannot stop one container of {name}"
                     remedy = "upgrade it, or stop all services of that replica"
                     raise FailedPrecondition(what, reason="FeatureMissing", remedy=remedy)
+        if request.before_deletion and not request.erase_data and not self._backend.remembers():
+            for name in command.names:
+                await refuse_erasure(self._backend, commands.DeleteWorkload(command.namespace, name))
         return pb.StopWorkloadsResponse(workloads=await self._write_all(command, erase_data=request.erase_data))
 
     async def StartWorkloads(self, request: pb.StartWorkloadsRequest, context: object) -> pb.StartWorkloadsResponse:
@@ -47,6 +52,18 @@ class Stops(BaseHandlers):
                 await self._admissions.decided(self._backend.state, restart, command.namespace)
             require_return(self._backend.state, command.namespace, command.names, now_ms=self._backend.store.now_ms())
         return pb.StartWorkloadsResponse(workloads=await self._write_all(command, erase_data=request.erase_data))
+
+    async def PauseWorkloads(self, request: pb.PauseWorkloadsRequest, context: object) -> pb.PauseWorkloadsResponse:
+        """Freezes or thaws the workloads' replicas; refuses to freeze one whose node would not do it."""
+        namespace, names, _ = _checked(pb.StopWorkloadsRequest(namespace=request.namespace, names=request.names))
+        state = self._backend.state
+        nodes = {replica.node_id for name in names for replica in state.replicas_of(namespace, name)} - {""}
+        for node_id in () if request.resume else sorted(nodes):
+            if state.nodes[node_id].device.spec_schema < KEPT_FILES_SCHEMA:
+                what = f"node {node_id} runs an earlier release, which cannot pause a replica"
+                raise FailedPrecondition(what, reason="FeatureMissing", remedy="upgrade it")
+        await self._backend.write(commands.PauseWorkloads(namespace, names, request.resume))
+        return pb.PauseWorkloadsResponse()
 
     async def _write_all(
         self, command: commands.StopWorkloads | commands.StartWorkloads, *, erase_data: bool

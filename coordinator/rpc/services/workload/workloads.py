@@ -141,7 +141,10 @@ class Workloads(BaseHandlers):
 
     async def DeleteWorkload(self, request: pb.DeleteWorkloadRequest, context: object) -> pb.DeleteWorkloadResponse:
         namespace, name = listing.checked_key("workload", request)
-        await self._backend.write(DeleteWorkload(namespace=namespace, name=name))
+        deletion = DeleteWorkload(namespace=namespace, name=name)
+        if not request.erase_data and not self._backend.remembers():
+            await refuse_erasure(self._backend, deletion)
+        await self._backend.write(deletion)
         return pb.DeleteWorkloadResponse()
 
     async def ScaleWorkload(self, request: pb.ScaleWorkloadRequest, context: object) -> pb.ScaleWorkloadResponse:

@@ -1,5 +1,7 @@
 """Provides volumes for replicas that wait on their image's `VOLUME`s. See `cloudless.core.translated.image_volumes`."""
 
+from collections.abc import Iterable
+
 from cloudless.coordinator.access.core.quotas.limits import storage_excess
 from cloudless.coordinator.core.commands import AmendGeneration
 from cloudless.coordinator.core.state import State
@@ -15,24 +17,31 @@ from cloudless.core.syntax.quantity import format_bytes
 from cloudless.core.translated import image_volumes
 
 
-def amendment(state: State, record: WorkloadRecord) -> AmendGeneration | None:
-    """Returns the amendment that adds the requested volumes, or None. If they cannot be provided, the replicas run with
-    ephemeral directories, and the API refuses changes that would erase their data."""
-    if record.deleting or not any(image_volumes.keeps(revision.spec) for revision in record.history):
-        return None
+def amendment(state: State, record: WorkloadRecord, without_volumes: Iterable[Replica]) -> AmendGeneration | None:
+    """Returns the amendment that adds the volumes that one of these replicas lacks, or None. If they cannot be
+    provided, the replicas run with directories of their own, and the API refuses changes that would erase those."""
+    for replica in () if record.deleting else without_volumes:
+        spec = state.spec_of(replica)
+        assert spec is not None
+        if image_volumes.is_implied(record.metadata, spec) or (image_volumes.keeps(spec) and _requested(replica)):
+            return _amendment(state, record, spec, replica)
+    return None
+
+
+def _amendment(state: State, record: WorkloadRecord, spec: WorkloadSpec, first: Replica) -> AmendGeneration:
     namespace, name = record.metadata.namespace, record.metadata.name
-    replicas = [replica for replica in state.replicas_of(namespace, name) if replica.node_id and not replica.stopping]
-    first = next(filter(_requested, replicas), None)
-    if first is None or (spec := state.spec_of(first)) is None or not image_volumes.keeps(spec):
-        return None
+    replicas = (replica for replica in state.replicas_of(namespace, name) if replica.node_id and not replica.stopping)
     peers = [replica for replica in replicas if replica.generation == first.generation]
     paths = ", ".join(sorted({path for own in _requested(first).values() for path in own}))[:400]
+    subject = f"the image's VOLUME {paths}".rstrip()
     amended = image_volumes.with_volumes(record.metadata, spec, _requested(first))
     if why := _obstacle(state, record, spec, amended, peers):
         amended, peers = image_volumes.with_keeping(spec, keep=False), list(filter(_requested, peers))
-        message = f"the image's VOLUME {paths} is erased with its replica, because {why}"
+        if image_volumes.is_implied(record.metadata, amended):
+            amended = image_volumes.declined(amended)
+        message = f"{subject} is erased with its replica, because {why}"
     else:
-        message = f"the image's VOLUME {paths} is kept in a volume for each replica"
+        message = f"{subject} is kept in a volume for each replica"
     stops = tuple(replica.id for replica in peers)
     return AmendGeneration(namespace, name, record.revision, first.generation, amended, stops, message, bool(why))
 
@@ -46,6 +55,9 @@ def _obstacle(
     state: State, record: WorkloadRecord, spec: WorkloadSpec, amended: WorkloadSpec, peers: list[Replica]
 ) -> str:
     """Returns why the workload cannot get the volumes of the amended spec, or "" if it can."""
+    for replica in peers:
+        if any(status.has_image_volumes for status in replica.status.containers):
+            return f"replica {replica.id} already has files there, which a volume would hide"
     if amended == spec:
         return "the manifest mounts something there"
     for violation in (*validation.validate_spec(amended), *ordinal_name_violations(record.metadata.name, amended)):

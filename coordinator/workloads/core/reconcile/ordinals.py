@@ -152,7 +152,8 @@ class _Ordinals:
             if replica is not None and replica.id in self._available and replica.id not in self._stopped:
                 continue
             if replica is None or (
-                replica.id not in self._stopped and (not replica.node_id or replica.id in self._failed)
+                replica.id not in self._stopped
+                and (not (replica.node_id or replica.finished) or replica.id in self._failed)
             ):
                 before = going.get(ordinal) or (going.get(None) if has_volumes(self._record.spec) else None)
                 if not self._place(ordinal, replica, before, self._revision(position, ordinal)):
@@ -186,7 +187,7 @@ class _Ordinals:
         if replica is not None and fencing.may_run(replica):
             before = replica
         if before is None:
-            decision = self._planner(revision, spec, ordinal).place()
+            decision = builder.decide(self._planner(revision, spec, ordinal), generation, ordinal)
         elif replica is None and self._is_reachable(before):
             return True  # an ordinary stop needs no pending replica to explain it
         else:

@@ -10,6 +10,7 @@ from cloudless.coordinator.access.core.quotas.placement import Headroom
 from cloudless.coordinator.core.commands import ApplyPlan, PlannedReplica, PlannedStop
 from cloudless.coordinator.core.state import State, spec_of_generation
 from cloudless.coordinator.workloads.core.disruption_budgets import AllowedDisruptions
+from cloudless.coordinator.workloads.core.reconcile.file_homes import FileHomes
 from cloudless.coordinator.workloads.core.reconcile.ids import new_ids
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import ReplicaGroups
 from cloudless.coordinator.workloads.core.records import port_sharing, retries
@@ -73,6 +74,8 @@ class PlanBuilder:
         self._scheduled_until_ms = 0
         self._expired = False
         self._denied = False  # policies or dependencies forbid all placements
+        stops = self._stops
+        self._homes = FileHomes(self.state, self.record, is_stopped=lambda r: r.id in stops, now_ms=self.now_ms)
 
     def _new_ids(self, name: str) -> Iterator[str]:
         return new_ids(self.state.replicas, namespace=self.record.metadata.namespace, name=name, seed=self.id_seed)
@@ -251,12 +254,15 @@ class PlanBuilder:
         for replica in pending:
             if self.room <= 0:
                 return
-            self.place_pending(replica, self._decide(planner))
+            self.place_pending(replica, self.decide(planner, generation))
         for attempt in attempts[: max(0, self.room)]:
-            self.place_new(self._decide(planner), attempt, generation=generation)
+            self.place_new(self.decide(planner, generation), attempt, generation=generation)
 
-    def _decide(self, planner: Planner) -> PlacementDecision:
-        """Asks the planner for the next placement, with its runners-up only for the first few of a plan."""
+    def decide(self, planner: Planner, generation: int, ordinal: int | None = None) -> PlacementDecision:
+        """Returns the next placement: at a predecessor's files, or else on the planner's best node. Only the first few
+        of a plan name their runners-up."""
+        if (at_home := self._homes.decide(planner, generation=generation, ordinal=ordinal)) is not None:
+            return at_home
         return planner.place() if len(self._placed) < EXPLAINED_MAX else planner.place(shown=1)
 
     def command(self) -> ApplyPlan:

@@ -92,6 +92,7 @@ class ReplicaGroups:
     unsettled: set[str] = field(default_factory=set)  # ids of the replicas whose status may be stale
     # The successor of each replica that moves to a better node, by the moving replica's id.
     moves: dict[str, Replica] = field(default_factory=dict)
+    without_volumes: list[Replica] = field(default_factory=list)  # also in a list above; see `_lacks_volumes`
     own: OwnReplicas | None = None  # all the replicas, in the form that the scheduler needs
 
     def completed(self, generation: int) -> int:
@@ -111,6 +112,7 @@ def group_replicas(state: State, record: WorkloadRecord, deadlines: Deadlines) -
         steady, others = list(found.steady), found.others
         groups = ReplicaGroups(ready=set(found.ready), available=set(found.ready))
         groups.own = OwnReplicas(record.generation, dict(found.by_node), others)
+    groups.without_volumes = list(filter(_lacks_volumes, others))
     for replica in others:
         node = state.nodes.get(replica.node_id)
         if replica.status.phase is ReplicaPhase.LOST:
@@ -143,7 +145,7 @@ def _is_steady(replica: Replica, state: State, record: WorkloadRecord, deadlines
     node, phase = state.nodes.get(replica.node_id), replica.status.phase
     if node is None or replica.generation != record.generation:
         return False
-    if replica.stopping or replica.finished or replica.replaces or phase in _ENDED:
+    if replica.stopping or replica.finished or replica.replaces or phase in _ENDED or _lacks_volumes(replica):
         return False
     if node.state is not NodeState.READY or node.draining or owner_evicts(node):
         return False
@@ -155,6 +157,12 @@ def _is_steady(replica: Replica, state: State, record: WorkloadRecord, deadlines
         return True
     ready_ms = max(record.spec.rollout.min_ready_ms, RESTARTED_READY_MS if replica.status.restart_count else 0)
     return replica.status.reason != CRASH_LOOP and deadlines.long_past(replica.phase_since_ms, ready_ms)
+
+
+def _lacks_volumes(replica: Replica) -> bool:
+    """Returns whether the replica waits for a volume at a VOLUME of its image, or runs without one."""
+    is_live = replica.node_id and not replica.stopping
+    return bool(is_live) and any(one.requested_volumes or one.has_image_volumes for one in replica.status.containers)
 
 
 def _is_unproven(ready: Replica, deadlines: Deadlines) -> bool:

@@ -89,7 +89,8 @@ def remove_surplus(
     if any(r.id in groups.unsettled and builder.state.is_ready(r.node_id) for r in held):
         return  # a replica that has just returned may be the copy to keep, so wait for its report
     on_node = Counter(r.node_id for r in held)
-    since_ms = {r.id: builder.state.nodes[r.node_id].state_since_ms for r in held}
+    nodes = builder.state.nodes
+    since_ms = {r.id: nodes[r.node_id].state_since_ms if r.node_id else 0 for r in held}
     returned = {r.id for r in held if r.assigned_at_ms < since_ms[r.id]}  # their node went away and came back
     keep_newest = bool(returned) and builder.record.spec.disruption.on_reconnect is ReconnectRule.KEEP_NEWEST
 

@@ -7,6 +7,7 @@ generation, unless a new-generation replica has just failed there.
 
 from collections.abc import Sequence
 
+from cloudless.coordinator.workloads.core.kept_files import leaves_files
 from cloudless.coordinator.workloads.core.reconcile.plan_builder import ENTRIES_MAX, PlanBuilder
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import (
     Deadlines,
@@ -62,6 +63,8 @@ def plan_system(builder: PlanBuilder, deadlines: Deadlines) -> None:
     if not (position.holds or record.spec.rollout.on_delete):
         taken |= _replace_outdated(builder, staying, eligible)
     taken |= {r.node_id for r in groups.stopping if r.status.phase not in _ENDED}
+    if leaves_files(builder.state, record.metadata, record.spec):  # a successor gets them once the replica is gone
+        taken |= {r.node_id for r in (*groups.stopping, *groups.failed, *groups.given_up)}
     _fill(builder, position, [node_id for node_id in eligible if node_id not in taken])
 
 

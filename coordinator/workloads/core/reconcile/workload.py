@@ -73,11 +73,11 @@ def reconcile(
     record = state.workloads.get((namespace, name))
     if record is None:
         return Plan()
-    if (amended := amendment(state, record)) is not None:
-        return Plan((amended,))
     deadlines = replica_groups.Deadlines(now_ms, clock_stability)
     groups = replica_groups.group_replicas(state, record, deadlines)
     placed = (*groups.current, *groups.leaving)
+    if (amended := amendment(state, record, groups.without_volumes)) is not None:
+        return Plan((amended,))
     if not dry_run and (corrected := image_platforms.correction(state, record, placed)) is not None:
         return Plan((corrected,))
     if missing_platforms(record) and any(image_platforms.lacking_image(record.spec, replica) for replica in placed):
