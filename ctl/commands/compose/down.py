@@ -3,7 +3,7 @@
 import re
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
 import typer
 
@@ -17,7 +17,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands import delete
-from cloudless.ctl.commands.compose import DryRun, RemoveOrphans, Services, guests, proxy, stopping
+from cloudless.ctl.commands.compose import DryRun, RemoveOrphans, Services, guests, images, proxy, stopping
 from cloudless.ctl.commands.compose.project import Project
 from cloudless.ctl.output.file_names import change_lines
 from cloudless.ctl.resources.app.audiences import ways_in
@@ -27,7 +27,6 @@ from cloudless.ctl.resources.volume.resource import VOLUME, uses
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.deploy import compose_apps
 from cloudless.deploy.compose_apps import Name, service_of
-from cloudless.deploy.deletion import refuse_erasure
 from cloudless.deploy.fabric import Fabric
 from cloudless.errors import NotFound
 from cloudless.resources.app import updates
@@ -37,7 +36,6 @@ if TYPE_CHECKING:
     from cloudless.api.v1 import types_pb2
 
 _TIMEOUT_MS: Final = 600_000
-_NOTHING: Final = "; nothing was deleted"
 _OF_LOCAL_PATH: Final = re.compile(r".*-[0-9a-f]{6}")
 
 
@@ -50,6 +48,10 @@ def down(
         bool, typer.Option("-v", "--volumes", help="Also destroy the named and anonymous volumes.")
     ] = False,
     remove_orphans: RemoveOrphans = False,
+    rmi: Annotated[
+        Literal["local", "all"] | None,
+        typer.Option("--rmi", help="Also remove images from the nodes: those that were built, or all."),
+    ] = None,
     grace_s: stopping.Grace = -1,
     erase_data: options.EraseData = False,
     dry_run: DryRun = False,
@@ -87,8 +89,6 @@ def down(
     if not names:  # `run` leaves a service without replicas, also one of another profile
         going |= {key: item for key, item in workloads.items() if _has_no_replicas(item) and item not in orphans}
     staying = workloads.keys() - going.keys()
-    if not (volumes or erase_data):
-        refuse_erasure(deployed, {(namespace, workload) for workload in going}, consequence=_NOTHING)
     own = compose_apps.needed_by(stored, going) | compose_apps.with_secrets(stored, configs) if names else stored.keys()
     gone = [key for key in stored if key in own and key[0] != "Volume"]
     gone = [key for key in gone if key not in compose_apps.needed_by(stored, staying)]
@@ -114,10 +114,11 @@ def down(
         app,
         [service for service in project.deployed() if service.key[1] in going or service.name in alone],
         grace_ms=0 if grace_s < 0 else max(1, 1000 * grace_s),
-        erase_data=True,
+        erase_data=volumes or erase_data,
+        before_deletion=True,
     )
     if compose_apps.is_app_of(record, project.name) and not staying and not names:
-        request = app_pb2.DeleteAppRequest(namespace=namespace, name=name, keep_record=True)
+        request = app_pb2.DeleteAppRequest(namespace=namespace, name=name, keep_record=True, erase_data=True)
         changes = rpc.DeleteApp(app.client, request).changes
         gone = [(change.kind, change.name) for change in changes if change.changed == "deleted"]
     else:
@@ -128,6 +129,8 @@ def down(
     code = delete.delete_all(app, data.volumes, force=False, ignore_not_found=True, notes=data.destroyed)
     for _, _, volume_name in data.volumes if not code else ():
         volume_wait.gone(app, namespace, volume_name, timeout_ms=_TIMEOUT_MS)
+    if rmi is not None:
+        code = images.remove(app, project, list(going.values()), only_built=rmi == "local") or code
     unselected = [workloads[name] for name in sorted(staying) if workloads[name] not in orphans and not names]
     _note_what_remains(app, project, unselected)
     for line in data.kept_notes():
@@ -136,12 +139,13 @@ def down(
 
 
 def _delete(app: App, targets: Sequence[Name]) -> None:
-    """Deletes each named resource in the namespace, ignoring those that are already gone."""
+    """Deletes each named resource in the namespace, ignoring those that are already gone. The coordinator has agreed
+    to the loss of the workloads' files when it stopped them."""
     for kind, name in targets:
         remove = resources.find(kind.lower()).delete
         assert remove is not None
         with suppress(NotFound):
-            remove(app, app.namespace, name, False)
+            remove(app, app.namespace, name, kind == "Workload")
 
 
 def _print_deleted(app: App, deleted: Sequence[Name], *, suffix: str = "") -> None:

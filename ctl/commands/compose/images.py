@@ -1,12 +1,15 @@
-"""Implements `compose pull` and `compose build`, which bring images to the nodes and restart nothing."""
+"""Implements `compose pull` and `compose build`, which bring images to the nodes, and `down --rmi`."""
 
+from collections.abc import Sequence
 from dataclasses import replace
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
 from cloudless.api import rpc
-from cloudless.api.v1 import app_pb2
+from cloudless.api.v1 import app_pb2, control_pb2
+from cloudless.core.containers.image_ages import EVER_MS
+from cloudless.core.rules.image import BUILT_REGISTRY
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli.tree import command
@@ -14,6 +17,7 @@ from cloudless.ctl.commands.compose import Services
 from cloudless.ctl.commands.compose.project import Project, chosen_workloads
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.resources.stub import fill_spec
+from cloudless.errors import CloudlessError
 
 _Quiet = Annotated[bool, typer.Option("-q", "--quiet", help="Print only errors.")]
 
@@ -106,3 +110,25 @@ def build(
         compose_builds.build(app, replace(read, builds=builds))
     else:
         app.note("note: none of these services has `build:`")
+
+
+def remove(app: App, project: Project, workloads: Sequence[Any], *, only_built: bool) -> int:
+    """Removes the images of deleted workloads from the ready nodes, unless something else needs them. Returns the exit
+    status."""
+    from cloudless.ctl.commands.image.transfer import ready_nodes
+
+    names = {container.image for workload in workloads for container in workload.spec.containers}
+    names |= {f"{tag}@{digest}" for workload in workloads for tag, digest in workload.image_digests.items()}
+    references = sorted(name for name in names if name.startswith(f"{BUILT_REGISTRY}/") or not only_built)
+    code = 0
+    for node in ready_nodes(app) if references else ():
+        # With this age, a coordinator that does not know `references` removes nothing.
+        request = control_pb2.PruneImagesRequest(node_id=node, unused_for_ms=EVER_MS, references=references)
+        request.releasing_app = "/".join(project.key)
+        try:
+            removed = rpc.PruneImages(app.client, request).images
+        except CloudlessError as error:
+            code = app.note_error(error, f"node/{node}: {error.message}")
+        else:
+            app.print_lines(f"node/{node}: removed {image.reference}" for image in removed)
+    return code

@@ -133,8 +133,10 @@ def _rows(app: App, project: Project, services: Sequence[Service]) -> Iterator[d
         status = replica_status(replica, away)
         if is_sleeping(service.workload) and not (replica.finished and replica.node_id):
             state, status = "sleeping", "Sleeping"
+        elif state == "paused":
+            status = "Paused"
         elif state == "exited":
-            has_exited = replica.node_id and container.reason != STOPPED_BY_USER
+            has_exited = container.state and container.reason != STOPPED_BY_USER
             status, published = f"Exited ({container.exit_code})" if has_exited else "Stopped", []
         yield {
             "ID": replica.id,
@@ -172,7 +174,7 @@ def _state(replica: types_pb2.Replica, container: types_pb2.ContainerStatus) -> 
     if replica.stopping:
         return "removing"
     if container.state == "running":
-        return "running"
+        return "paused" if replica.paused else "running"
     if replica.finished or container.reason == STOPPED_BY_USER or field_word(replica.status, "phase") in ENDED:
         return "exited"
     return "restarting" if container.restart_count or container.retry_at_ms else "created"

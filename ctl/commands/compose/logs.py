@@ -5,6 +5,7 @@ import re
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from datetime import UTC, datetime
 from typing import Annotated, Any, Final
 
 import typer
@@ -13,7 +14,7 @@ from cloudless.api import rpc
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.client._workload_status import is_sleeping, is_stopped
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import ago_ms, usage
+from cloudless.ctl.arguments import ago_ms, time_ms, usage
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.compose import Index, Services
 from cloudless.ctl.commands.compose.project import Project, Service, ordered
@@ -39,6 +40,7 @@ def logs(
     since: Annotated[
         str, typer.Option("--since", metavar="TIME", help="Only lines since 42m ago, or 2026-01-31T18:00:00Z.")
     ] = "",
+    until: Annotated[str, typer.Option("--until", metavar="TIME", help="Only lines before this time.")] = "",
     timestamps: Annotated[bool, typer.Option("-t", "--timestamps", help="Prefix each line with its time.")] = False,
     index: Index = 0,
     no_prefix: NoPrefix = False,
@@ -57,10 +59,29 @@ def logs(
     lines, project = -1 if tail == "all" else int(tail), Project.of(app)
     reader = ServiceLogs(app, project, project.services(names), prefix=not no_prefix, timestamps=timestamps)
     reader.since_ms, reader.index = ago_ms(since, "--since", now_ms=app.clock.now_ms()), index
+    reader.until_ms = time_ms(until, "--until", now_ms=app.clock.now_ms())
     if not reader.services:
         app.note(f"note: no such service of the project {project.name!r} is deployed in namespace {app.namespace}")
     follow = follow and not all(is_stopped(service.workload) for service in reader.services)
-    return reader.follow(tail=lambda _: lines) if follow else reader.show(tail=lines)
+
+    def is_over(*_: object) -> bool:
+        return 0 < reader.until_ms <= app.clock.now_ms()
+
+    return reader.follow(tail=lambda _: lines, is_over=is_over) if follow and not is_over() else reader.show(tail=lines)
+
+
+class _Before:
+    """Passes on the lines of a log, with their timestamps, up to a Unix time."""
+
+    def __init__(self, reader: plain.LogReader, until_ms: int) -> None:
+        self.prefix, self._reader = reader.prefix, reader
+        self._end = datetime.fromtimestamp(until_ms / 1000, UTC).isoformat(timespec="milliseconds")[:23].encode()
+
+    def chunks(self, *, stamped: bool = False) -> Iterator[bytes]:
+        for stamp, line in merge.lines(self._reader, timestamps=True):
+            if stamp > self._end:
+                return
+            yield line.removeprefix(self.prefix)
 
 
 class ServiceLogs:
@@ -72,6 +93,7 @@ class ServiceLogs:
         self._app, self._project, self.services = app, project, services
         self._prefix, self._timestamps = prefix, timestamps
         self.since_ms = self.index = 0
+        self.until_ms = 0  # Unix time; 0: no end
         self.exit_codes: dict[str, int] = {}  # of the services that have exited while followed, in that order
         self._write = plain.write_sanitized if sys.stdout.isatty() else plain.write
 
@@ -85,11 +107,16 @@ class ServiceLogs:
         if len(found) > plain.REPLICAS_MAX:
             raise usage(f"{len(found)} logs exceed the limit of {plain.REPLICAS_MAX}", "name fewer services")
         readers = [self._reader(*entry, follow=False, tail=tail) for entry in found]
-        merge.together(readers, self._write, follow=False, timestamps=self._timestamps)
+        merge.together(
+            [self._bounded(reader) for reader in readers], self._write, follow=False, timestamps=self._timestamps
+        )
         existing = len(readers) - len(removed)
         for reader in (item for item in readers[existing:] if item.error is not None):
             self._app.note(f"warning: the log of the stopped replica {reader.replica.id} is not available")
         return plain.failures(self._app, readers[:existing], single=False)
+
+    def _bounded(self, reader: plain.LogReader) -> merge.Source:
+        return _Before(reader, self.until_ms) if self.until_ms else reader
 
     def _removed(self, services: Sequence[Service]) -> Iterator[tuple[Service, int, types_pb2.Replica]]:
         """Yields the last replicas of stopped services. Only events name them; their nodes keep the logs for a
@@ -121,7 +148,7 @@ class ServiceLogs:
                 if (replica.id, service.container) not in readers and open_count < plain.REPLICAS_MAX:
                     reader = self._reader(service, number, replica, follow=True, tail=tail(replica) if is_first else -1)
                     readers[replica.id, service.container] = reader
-                    merge.read_aside(reader, self._timestamps, arrived.put)
+                    merge.read_aside(self._bounded(reader), self._timestamps, arrived.put)
                     open_count += 1
             exited = self._exited(workloads, replicas)
             self.exit_codes |= exited

@@ -1,7 +1,7 @@
 """Defines the job of a `compose run`: a copy of a service's workload that runs one command.
 
-A container has no attachable streams. So in the foreground the job's container only waits, and the command is an exec
-in it. The job has a deadline that the CLI extends, so it ends and is deleted if the CLI dies.
+In the foreground, the command is an exec (`attached_runs`). The job then has a deadline that the CLI extends, so it
+ends and is deleted if the CLI dies.
 """
 
 import threading
@@ -14,16 +14,16 @@ from cloudless.api import rpc
 from cloudless.api.methods import Unary
 from cloudless.api.v1 import control_pb2, convert
 from cloudless.core import spec as s
+from cloudless.core.containers import attached_runs
 from cloudless.core.rules.exec_user import user_fields
 from cloudless.core.syntax.labels import APP, COMPOSE_ADDRESSES, COMPOSE_ONE_OFF, NAME_LENGTH_MAX
 from cloudless.ctl.app import App
-from cloudless.errors import CloudlessError, NotFound
+from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
 
 LEASE_MS: Final = 120_000
 _RENEWAL_S: Final = 30.0
 _READ_MS: Final = 30_000  # for the CLI to read the result of a finished job
 _KEPT_MS: Final = 24 * 3_600_000
-_WAITING: Final = ("/bin/sh", "-c", "read never")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -97,10 +97,14 @@ def _aliases(service: s.WorkloadSpec) -> tuple[s.HostAlias, ...]:
     return tuple(alias for alias in service.host_aliases if alias.ip != "self")
 
 
-def waiting(spec: s.WorkloadSpec) -> s.WorkloadSpec:
-    """Returns the spec with a container that only waits, so that the command can run as an exec in it."""
-    own = replace(spec.containers[0], command=_WAITING, args=(), stdin=True, tty=False, init=False)
-    return replace(spec, containers=(replace(own, stop_signal="SIGKILL"),))
+def attached(app: App, spec: s.WorkloadSpec) -> s.WorkloadSpec:
+    """Returns the spec of a job whose command runs as an exec. Raises FailedPrecondition if a coordinator is too
+    old."""
+    for member in rpc.ListCoordinators(app.client, control_pb2.ListCoordinatorsRequest()).coordinators:
+        if not member.removed and 0 < member.schema < attached_runs.SCHEMA:
+            what = f"coordinator {member.id} runs version {member.version}, which cannot check the command"
+            raise FailedPrecondition(what, reason="UpgradeNotFinished", remedy="upgrade it, or add -d")
+    return attached_runs.attached(spec)
 
 
 def with_lease(spec: s.WorkloadSpec, elapsed_ms: int) -> s.WorkloadSpec:
@@ -137,7 +141,7 @@ def leased(app: App, metadata: s.Metadata, spec: s.WorkloadSpec) -> Iterator[Non
         yield
     finally:
         done.set()
-        request = control_pb2.DeleteWorkloadRequest(namespace=metadata.namespace, name=metadata.name)
+        request = control_pb2.DeleteWorkloadRequest(namespace=metadata.namespace, name=metadata.name, erase_data=True)
         try:
             with suppress(NotFound):
                 rpc.DeleteWorkload(app.client, request)

@@ -17,7 +17,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.compose import executing as flags
-from cloudless.ctl.commands.compose import one_off, started, up
+from cloudless.ctl.commands.compose import one_off, run_mounts, started, up
 from cloudless.ctl.commands.compose.front_end import Terminal
 from cloudless.ctl.commands.compose.project import Project, chosen_workloads
 from cloudless.ctl.commands.exec import EXIT_CODES, User, execute
@@ -48,6 +48,12 @@ def run(
     no_tty: flags.NoTty = False,
     user: User = "",
     workdir: flags.Workdir = "",
+    volumes: Annotated[
+        tuple[str, ...],
+        typer.Option(
+            "-v", "--volume", metavar="SOURCE:TARGET[:ro]", help="Mount a volume or a local path; repeatable."
+        ),
+    ] = (),
     build: Annotated[bool, typer.Option("--build/--no-build", help="Build the services with `build:`.")] = True,
     quiet_pull: Annotated[bool, typer.Option("--quiet-pull", hidden=True)] = False,
     interactive: flags.Interactive = True,
@@ -59,9 +65,12 @@ def run(
     name does not lead to it. The services that it depends on are started first. Without -d, it is deleted afterwards,
     also if this command is killed.
 
+    The files of a local path in -v are copied to the container first. New and changed ones are copied back afterwards.
+
     \b
     cloudlessctl compose run --rm web python manage.py migrate
     cloudlessctl compose run --rm -T db psql -h db -U postgres < dump.sql
+    cloudlessctl compose run --rm -v ./backup:/backup web tar cf /backup/uploads.tar /srv/uploads
     """
     project = Project.of(app)
     project.require([name])
@@ -76,7 +85,11 @@ def run(
         working_dir=workdir,
     )
     service = _deploy(app, project, name, with_dependencies=not no_deps, build=build)
-    spec = one_off.spec_of(service.spec, given, keep=not remove)
+    mounts = run_mounts.parse(app, project, volumes)
+    has_local = any(mount.local for mount in mounts)
+    if detach and has_local:
+        raise usage("with -d, nothing would copy the files of a local path back", "leave out -d, or name a volume")
+    spec = run_mounts.mounted(one_off.spec_of(service.spec, given, keep=not remove), mounts)
 
     def named() -> Metadata:
         """Returns the job's metadata, with a new random name."""
@@ -87,12 +100,18 @@ def run(
         app.print(_started(app, project, metadata).id)
         return 0
     terminal = flags.has_terminal() and not no_tty
-    with one_off.leased(app, metadata := named(), one_off.waiting(spec)):
+    with one_off.leased(app, metadata := named(), one_off.attached(app, spec)):
         if (replica := _started(app, project, metadata, unless=EXIT_CODES.__contains__)) is not None:
             own = spec.containers[0]
             extras = session_pb2.ExecOptions(entrypoint=not own.command)
             words = (*own.command, *own.args)
-            return execute(app, replica, own.name, words, extras, interactive=interactive, tty=terminal)
+            copies = run_mounts.LocalCopies(app, mounts, replica_id=replica.id, container=own.name)
+            copies.send()
+            code = execute(app, replica, own.name, words, extras, interactive=interactive, tty=terminal)
+            copied = copies.fetch()
+            return code or copied
+    if has_local:
+        raise usage("the image has no /bin/sh, so it cannot wait for the files of a local path", "name a volume in -v")
     app.note("note: the image has no /bin/sh, so the command gets no stdin, and its stderr goes to stdout")
     return _run_with_logs(app, project, named(), spec)
 

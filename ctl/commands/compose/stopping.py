@@ -34,8 +34,8 @@ _STOP_MARGIN_MS: Final = 120_000  # beyond the grace periods
 def stop(app: App, *, names: Services = (), grace_s: Grace = -1, erase_data: options.EraseData = False) -> None:
     """Stop services, dependents first, until `compose start` or `compose up`.
 
-    Volumes keep their data, also anonymous ones and those of the image. A container's other files are not kept. The
-    services stay stopped when their node restarts, and when you apply or update the project.
+    The containers keep their files. The services stay stopped when their node restarts, and when you apply or update
+    the project.
 
     \b
     cloudlessctl compose stop
@@ -74,8 +74,7 @@ def restart(
 ) -> None:
     """Stop services and start them again, also stopped and exited ones.
 
-    It does not apply changes of the file; `compose up` does. Volumes keep their data, and a container's other files
-    are not kept.
+    It does not apply changes of the file; `compose up` does. The containers keep their files.
 
     \b
     cloudlessctl compose restart web
@@ -142,8 +141,11 @@ def runs(service: Service, replica: types_pb2.Replica) -> bool:
     return states.get(service.container) == "running" and not replica.stopping
 
 
-def stop_services(app: App, services: Sequence[Service], *, grace_ms: int = 0, erase_data: bool = False) -> None:
-    """Stops the services, and waits until their replicas have ended. Raises CloudlessError."""
+def stop_services(
+    app: App, services: Sequence[Service], *, grace_ms: int = 0, erase_data: bool = False, before_deletion: bool = False
+) -> None:
+    """Stops the services, and waits until their replicas have ended. With `before_deletion`, the coordinator refuses
+    what it would refuse to delete. Raises CloudlessError."""
     if alone := guests.without_host(services):
         _stop_guests(app, alone, grace_ms)
         app.print_lines(f"{guest.name} stopped in workload/{guest.key[1]}" for guest in alone)
@@ -153,6 +155,7 @@ def stop_services(app: App, services: Sequence[Service], *, grace_ms: int = 0, e
     request = control_pb2.StopWorkloadsRequest(
         namespace=app.namespace, names=[name for _, name in workloads], grace_ms=grace_ms, erase_data=erase_data
     )
+    request.before_deletion = before_deletion
     rpc.StopWorkloads(app.client, request)
     graces_ms = sum(grace_ms or workload.spec.termination.grace_period_ms for workload in workloads.values())
     waiting.stopped(app, workloads, timeout_ms=graces_ms + _STOP_MARGIN_MS, done=_report(app, "stopped"))
