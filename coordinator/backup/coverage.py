@@ -7,6 +7,8 @@ from typing import Final
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.protection import protection_of
+from cloudless.coordinator.workloads.core.records.runs import is_result
+from cloudless.core.spec import WorkloadType
 from cloudless.resources import KINDS
 
 # Scheduled snapshots are left out: like objects and runs, they change often. The backup interval bounds their loss.
@@ -64,7 +66,7 @@ def _change_times_ms(state: State) -> Iterator[int]:
 
 
 def fingerprint(state: State) -> str:
-    """Returns a digest that changes with each node, resource, user and credential, even on deletion or revocation."""
+    """Returns a digest that changes with each node, resource, user, credential, finished service and deletion."""
     marks: list[tuple[str, object, object]] = [
         ("node", key, (node.enrolled_at_ms, sorted(node.labels.items()))) for key, node in state.nodes.items()
     ]
@@ -75,6 +77,9 @@ def fingerprint(state: State) -> str:
             marks.append(
                 ("workload", key, (workload.deleting, [revision.generation for revision in workload.history[-1:]]))
             )
+            if workload.spec.restart_policy.keep_finished or workload.spec.type is WorkloadType.JOB:
+                # A fabric that is restored from an earlier copy would run it again.
+                marks += (("finished", replica.id, "") for replica in state.replicas_of(*key) if is_result(replica))
     for contents in state.tables.values():
         kind, records = contents.table.kind, contents.records.items()
         if kind in _ACCESS:

@@ -31,8 +31,9 @@ SUFFIX = ".wal"
 TEMPORARY = ".tmp"
 
 REMEDY = (
-    "nothing was changed; restore the data directory from a backup: without one, every write from this offset on is "
-    "lost; `python -m cloudless.coordinator.wal.inspect DIR` shows what can still be read"
+    "nothing was changed. If other coordinators are running, they have every write: remove this one with `cloudlessctl "
+    "cluster remove`, and add it again under a new id with an empty data directory. Only if no other is left, restore "
+    "the data directory from a backup; `python -m cloudless.coordinator.wal.inspect DIR` shows what can still be read"
 )
 
 

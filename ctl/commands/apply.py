@@ -29,6 +29,7 @@ from cloudless.deploy import NOTHING, compose_apps
 from cloudless.deploy.projects import split_apps
 from cloudless.deploy.sequence import Options, Result
 from cloudless.deploy.writes import Outcome
+from cloudless.errors import FailedPrecondition
 from cloudless.resources import KINDS, NAMESPACE, WORKLOAD
 
 if TYPE_CHECKING:
@@ -159,15 +160,15 @@ def apply(
 
         removed_dags = removed.find(app, read)
         read = workspace.with_workspace(app, dags.with_images(app, read, build=not server))
+    if not erase_data:
+        _refuse_new_passwords(app, read.documents)
     read = front_end.prepare(read, wanted)
     deployment = front_end.deployment(read, wanted)
     deployment.refuse()
     for orphan in deployment.orphans:
         app.note(compose_apps.orphan_warning(orphan))
     front_end.changes = nodes.changes(app, read.nodes, consequence=NOTHING)
-    of_helm = _helm_secrets(app, read.documents)
     result = deployment.run()
-    _warn_of_new_values(app, of_helm, result.outcomes, dry_run=server)
     outcomes = list(_shown(app, result.checked(), dry_run=server))
     workloads = [outcome for outcome in outcomes if outcome.kind == "Workload"]
     changed = [
@@ -216,24 +217,22 @@ def apply(
     return failure
 
 
-def _helm_secrets(app: App, documents: Sequence[Document]) -> dict[tuple[str, str], int]:
-    """Returns the version of each stored secret that Helm manages, in the namespaces of the given secrets."""
-    keys = [doc.key for doc in documents if doc.kind.name == "Secret"]
-    stored = app.fabric.listed("Secret", keys, "app.kubernetes.io/managed-by=Helm")
-    return {(secret.metadata.namespace, secret.metadata.name): secret.version for secret in stored}
+def _refuse_new_passwords(app: App, documents: Sequence[Document]) -> None:
+    """Raises FailedPrecondition if a stored secret of a Helm chart would get other values. `helm template` generates
+    its passwords again each time, and one rendering does not tell them from a change that the user has made."""
+    secrets = {doc.key: doc for doc in documents if doc.kind.name == "Secret"}
+    for stored in app.fabric.listed("Secret", list(secrets), "app.kubernetes.io/managed-by=Helm"):
+        from cloudless.ctl.resources.secret.resource import STUB
 
-
-def _warn_of_new_values(
-    app: App, versions: dict[tuple[str, str], int], outcomes: Sequence[Outcome], *, dry_run: bool
-) -> None:
-    """Warns of each Helm secret whose version differs from that in `versions`, and says how to roll it back."""
-    for secret in (outcome for outcome in outcomes if outcome.kind == "Secret" and outcome.record is not None):
-        if (old := versions.get((secret.namespace, secret.name))) and secret.record.version != old:
-            undo = f"`cloudlessctl -n {secret.namespace} secret rollback {secret.name} --to-version {old}`"
-            app.note(
-                f"warning: the values of secret/{secret.name} {'would change' if dry_run else 'have changed'}, and "
-                f"`helm template` generates new passwords each time. If a database still has the old one, {undo} "
-                f"restores it; `cloudlessctl app apply --chart` keeps generated values"
+        new = STUB.put(app, secrets[stored.metadata.namespace, stored.metadata.name], dry_run=True).secret
+        same = {entry.key for entry in new.entries if entry.same_since or new.version == stored.version}
+        if replaced := [entry.key for entry in stored.entries if entry.key not in same]:
+            raise FailedPrecondition(
+                f"this would replace {', '.join(replaced)} of secret/{stored.metadata.name}, which a database may "
+                f"still need: `helm template` generates new passwords each time{NOTHING}",
+                reason="SecretRegenerated",
+                remedy="`cloudlessctl app apply NAME --chart CHART` keeps generated values; to replace them, add "
+                "--erase-data",
             )
 
 

@@ -42,8 +42,9 @@ def create(
     ] = (),
     immutable: Annotated[bool, typer.Option("--immutable", help="Refuse later changes of the values.")] = False,
     labels: Annotated[tuple[str, ...], options.label("config map")] = (),
+    replace: kept_settings.Replace = False,
 ) -> None:
-    """Create a config map, or replace all its values.
+    """Create a config map, or set some of its values. Its other keys stay.
 
     A workload reads them as files from a volume such as `{name: conf, configMap: {name: web}}`, or as variables with
     `envFrom: [{configMapRef: {name: web}}]`. Mounted files follow changes. Use a secret for passwords. Labels
@@ -73,13 +74,17 @@ def create(
     before = kept_settings.stored(app, STUB, name)
     metadata = Metadata(name, app.namespace, kept_settings.labels_after(before, labels))
     immutable = immutable or bool(before and before.spec.immutable)
+    others = {*before.spec.data, *before.spec.binary_data} - {*text, *binary} if before else set()
+    if others and not replace:
+        text |= {key: value for key, value in before.spec.data.items() if key in others}
+        binary |= {key: value for key, value in before.spec.binary_data.items() if key in others}
     manifest = ConfigMapManifest("", 0, metadata, ConfigMapSpec(text, binary, immutable))
     for violation in manifest.violations():
         raise InvalidArgument(violation.message, remedy=violation.remedy)
-    answer = STUB.put(app, manifest)
+    answer = STUB.put(app, manifest, expected_revision=before.revision if others and not replace else None)
     app.print(f"configmap/{name} {'configured' if answer.changed == 'updated' else answer.changed}")
-    dropped = {*before.spec.data, *before.spec.binary_data} - {*text, *binary} if before else ()
-    kept_settings.show(app, [immutable and "immutable"], metadata.labels, dropped=dropped)
+    kept_settings.show(app, [immutable and "immutable"], metadata.labels)
+    kept_settings.show_others(app, others, replaced=replace)
 
 
 _DESCRIBE = "Show the keys of config maps, with a preview of each value.\n\n`get configmap NAME -o yaml` shows all."

@@ -136,6 +136,7 @@ def test_a_bit_flipped_in_the_middle_refuses_to_start_and_says_what_to_do(killed
     assert not output.starting_with("ready")
     assert f"the log is damaged: {path} at offset" in output.errors
     assert "restore the data directory from a backup" in output.errors
+    assert output.errors.index("cloudlessctl cluster remove") < output.errors.index("Only if no other is left")
     assert path.read_bytes() == before
     assert inspect_main([str(data)]) == 1
     assert "DAMAGED" in capsys.readouterr().out

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import shutil
 import stat
 from pathlib import Path
@@ -148,20 +147,21 @@ def test_exported_variables_are_read_back_as_they_were():
     assert {name: value for name, (value, _) in parse_dotenv(dotenv(variables), lambda _: None).items()} == variables
 
 
-async def test_apply_warns_when_it_replaces_the_values_of_a_charts_secret(fabric, tmp_path):
-    async def apply(password, *flags, owner="Helm", chart="db-1"):
+async def test_apply_refuses_to_replace_the_values_of_a_charts_secret(fabric, tmp_path):
+    async def apply(password, *flags, owner="Helm", chart="db-1", code=0):
         metadata = {"name": "db", "labels": {"app.kubernetes.io/managed-by": owner, "helm.sh/chart": chart}}
         secret = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": {"password": password}}
         (tmp_path / "db.json").write_text(json.dumps(secret))
-        return await fabric.ctl("apply", "-f", tmp_path / "db.json", *flags)
+        return await fabric.ctl("apply", "-f", tmp_path / "db.json", *flags, code=code)
 
     assert "warning" not in await apply("first") + await apply("first") + await apply("first", chart="db-2")
-    assert "secret/db would change" in await apply("second", "--dry-run=server")
-    said = await apply("second")
-    assert "app apply --chart" in said
-    await fabric.ctl(*re.search("`cloudlessctl (-n .*?)`", said)[1].split())
+    for flags in ((), ("--dry-run=server",)):
+        said = await apply("second", *flags, code=1)
+        assert ("would replace password of secret/db" in said, "--chart" in said) == (True, True)
     assert fabric.secret("db") == {"password": b"first"}
-    await apply("first", owner="me")
+    await apply("second", "--erase-data")
+    assert fabric.secret("db") == {"password": b"second"}
+    await apply("second", owner="me")
     assert "warning" not in await apply("third", owner="me")
 
 

@@ -171,7 +171,7 @@ def test_files_have_their_modes_and_follow_changes_without_a_restart(fabric, tmp
         "head: standard output: I/O error",
     ]
 
-    fabric.ctl("configmap", "create", "files", "--from-literal", "app.conf=new\n")
+    fabric.ctl("configmap", "create", "files", "--from-literal", "app.conf=new\n", "--replace")
     fabric.ctl("configmap", "create", "nowhere", "--from-literal", "motd=here\n")
     fabric.ctl("label", "workload", "files", "color=blue")
     script = "ls /tools; cat /tools/app.conf /run/conf.d/my* /etc/motd /etc/hosts /run/conf.d/cache/x /run/labels"

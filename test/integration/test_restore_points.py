@@ -40,7 +40,9 @@ def test_an_app_returns_from_before_the_damage_with_its_size_protection_and_rule
         def write(text: str) -> None:
             shop.inside(fabric, f"echo {text} > /data/rows && sync")
             fabric.ctl("volume", "snapshot", "shop-data", "--name", text)
-            fabric.ctl("backup", "target", "--wait")
+            fabric.wait_for(
+                lambda: text in (point := points()[-1])["volumes"][1].values() and "copy" in point, what="a copy"
+            )
 
         def copied(kind: str, name: str) -> dict:
             return json.loads(fabric.ctl("-n", "copy", "get", kind, name, "-o", "json").stdout)["items"][0]["spec"]
@@ -58,14 +60,14 @@ def test_an_app_returns_from_before_the_damage_with_its_size_protection_and_rule
         write("good")
         good = points()[-1]
         assert good["status"]["stored"] == "Offsite"
-        at_ms = (int(good["createdAtMs"]) // 1000 + 1) * 1000  # --at is given in whole seconds
+        at_ms = (int(good["copy"]["id"]) // 1000 + 1) * 1000  # --at is given in whole seconds
         fabric.wait_for(lambda: time.time() * 1000 > at_ms, what="the next second")
         write("ruined")
 
         said = fabric.ctl(
             "-n", "copy", "backup", "restore-data", "s3://backups", "app/shop", "--at", instant(at_ms), *s3.flags
         )
-        assert (f"from copy {good['id']}" in said.stdout, "protection: " in said.stderr) == (True, True)
+        assert (f"from copy {good['copy']['root'][:12]}" in said.stdout, "protection: " in said.stderr) == (True, True)
         assert shop.inside(fabric, "cat /data/rows", namespace="copy") == "good\n"
         assert int(shop.inside(fabric, "df -k /sized | tail -1", namespace="copy").split()[1]) > 32 * 1024
         assert "node" not in copied("volume", "outside")  # a pinned volume would get no default standby

@@ -152,6 +152,9 @@ def test_one_path_of_a_snapshot_is_listed_copied_and_put_back(fabric: LocalFabri
     fabric.ctl("cp", "snapshot/kept:/album/.", "volume/photos:/album")
     fabric.ctl("cp", "volume/photos:/album", str(tmp_path / "now"))
     assert [(tmp_path / "now" / name).read_text() for name in ("note", "new")] == ["first", "second"]
+    fabric.ctl("cp", "snapshot/kept:/album/note", "volume/photos:/deleted/album/note")
+    fabric.ctl("cp", "volume/photos:/deleted", str(tmp_path / "deleted"))
+    assert (tmp_path / "deleted/album/note").read_text() == "first"
     fabric.ctl("delete", "volumesnapshot", "kept")
     fabric.ctl("delete", "volume", "photos", "--wait")
 

@@ -222,7 +222,8 @@ def test_the_copies_of_points_expire_with_them_and_the_first_of_each_revision_st
     kept = sorted(fabric.state.table(RestorePoint).values(), key=lambda point: point.created_at_ms)
     to = protection_of(fabric.state).offsite.destination
     found = catalog.find(fabric.targets[to.prefix], fabric.passwords[to.secret])
-    others = [each for each in found if each.about.kind == "app" and each.id not in {point.id for point in kept}]
+    held = {point.copy.root for point in kept}
+    others = [each for each in found if each.about.kind == "app" and each.reference.root not in held]
     assert {point.volumes[0].snapshot for point in kept} == set(model.snapshots())
     assert [each.about.name for each in others] == ["shop.revision-1", "shop.revision-2"]
 

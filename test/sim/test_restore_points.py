@@ -97,7 +97,7 @@ def test_an_app_returns_to_the_revision_and_the_data_of_a_time_and_keeps_its_pre
     assert diary.problems() == []
     diary.stage.pause(5)
     *_, ruined, replaced = diary.points()
-    assert [each["appRevision"]["number"] for each in (good, ruined, replaced)] == ["1", *[str(REVISIONS_MAX + 2)] * 2]
+    assert [each["appRevision"]["number"] for each in (good, ruined, replaced)] == [1, *[REVISIONS_MAX + 2] * 2]
     assert f"using restore point {good['id']}" in diary.ctl("app", "restore", "diary", "--dry-run").said
 
     undone = diary.ctl("app", "restore", "diary", replaced["id"], "--yes")
@@ -112,7 +112,7 @@ def test_the_snapshots_before_a_new_image_make_a_point_with_the_revision_that_wr
     diary.deploy("second", image="2")
     diary.write("migrated", snapshot=False)
     point = diary.points()[-1]
-    assert (point["appRevision"]["number"], len(point["volumes"])) == ("1", 2)
+    assert (point["appRevision"]["number"], len(point["volumes"])) == (1, 2)
     assert diary.ctl("app", "restore", "diary", "--yes").ok
     assert diary.seen() == ("first", "old", "old")
 

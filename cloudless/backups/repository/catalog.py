@@ -149,8 +149,8 @@ def matching(snapshots: Sequence[Stored], wanted: str) -> list[Stored]:
 
     def matches(stored: Stored) -> bool:
         """Returns whether a snapshot has the wanted source, name or digest prefix."""
-        if "/" in wanted:
-            return wanted in (stored.source, f"{stored.about.kind}/{stored.about.source}")
+        if "/" in wanted:  # the name of an image has slashes too
+            return wanted in (stored.about.name, stored.source, f"{stored.about.kind}/{stored.about.source}")
         return wanted == stored.about.name != "" or bool(
             _ID.fullmatch(wanted) and stored.reference.root.startswith(wanted)
         )

@@ -7,6 +7,7 @@ from cloudless.ctl.commands.backup import (
     files,
     key,
     listing,
+    now,
     recover,
     restore,
     schedule,
@@ -19,13 +20,13 @@ backup = group(
     "backup",
     "Protect data, inspect its copies, and restore it.",
     headings={
-        "Protect": ("target", "key", "defaults", "schedule", "save-fabric"),
+        "Protect": ("now", "target", "key", "defaults", "schedule", "save-fabric"),
         "Inspect": ("status", "list", "files", "verify"),
         "Restore apps and data": ("restore-data", "restore-volume", "restore-files"),
         "Restore the coordinators": ("restore-fabric", "restore-quorum", "fetch-fabric"),
     },
 )
-backup.add(status.status, defaults.defaults, schedule.schedule)
+backup.add(now.now, status.status, defaults.defaults, schedule.schedule)
 backup.add(listing.list_snapshots, verify.verify, files.files, extract.extract, restore.restore)
 backup.add(target.target, key.key, recover.recover)
 backup.add_lazy("save-fabric", "cluster_backup:backup")

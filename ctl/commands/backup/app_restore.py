@@ -15,7 +15,7 @@ from cloudless.core.rules.image import BUILT_REGISTRY
 from cloudless.core.syntax.labels import RESTORED_FROM
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
-from cloudless.ctl.commands.backup import app_protection, image_restore
+from cloudless.ctl.commands.backup import app_protection, drill, image_restore, pins
 from cloudless.ctl.commands.backup.volume_restore import IMPORT_PREFIX, VolumeRestore
 from cloudless.ctl.commands.volume.partial import refuse_partial
 from cloudless.ctl.commands.volume.target import Target, planned_node
@@ -26,10 +26,14 @@ from cloudless.ctl.resources.node.resource import NODE
 from cloudless.ctl.resources.stub import Query
 from cloudless.errors import CloudlessError, Conflict, Corrupt, FailedPrecondition, NotFound
 from cloudless.resources.app.model import MEMBER_KINDS
+from cloudless.resources.volume.model import NO_PROTECTION
+from cloudless.wording import listed
 
 if TYPE_CHECKING:
     from cloudless.backups.control_plane.remote import Destination
 
+INCOMPLETE: Final = "RestoreIncomplete"
+_NO_COPY: Final = "restore that data from wherever else you have a copy"
 _KINDS: Final = {kind.lower(): kind for kind in MEMBER_KINDS}
 
 
@@ -84,16 +88,29 @@ class AppRestore:
             )
         nodes = [item.node.id for item in NODE.items(app, Query())[0] if field_word(item.node, "state") == "Ready"]
         self._forget_absent_nodes(nodes)
+        app_protection.keep_placement(backup)
+        stated = (resource.workload for resource in backup.content.resources if resource.HasField("workload"))
+        pins.move(app, (*backup.workloads, *stated))
+        if drill.is_drill(app, self.stored.about) and (removed := drill.isolate(backup)):
+            app.note(f"note: app/{self.name} runs beside its original, so it is restored without its {listed(removed)}")
         sources = {volume.metadata.name: self._source(volume) for volume in backup.volumes}
         for volume in backup.volumes:
             volume.spec.size_bytes = points.real_size(volume, sources[volume.metadata.name])
-        app_protection.keep_placement(backup)
         request = self._request()
         rpc.ApplyApp(app.client, _dry_run_copy(request))  # a missing grant or quota must not wait for a long download
         self._try_routes()
 
         # With the app in place, settings that a user made by hand do not count as stated by its source.
         rpc.PutApp(app.client, app_pb2.PutAppRequest(metadata=backup.metadata, spec=present.spec if present else None))
+        try:
+            return self._fill_and_apply(request, sources)
+        except CloudlessError, KeyboardInterrupt:
+            if present is None:
+                self._remove_empty_app()
+            raise
+
+    def _fill_and_apply(self, request: app_pb2.ApplyAppRequest, sources: dict[str, Stored | None]) -> app_pb2.App:
+        app, backup = self.app, self._backup
         self._put_missing()
         app_protection.put_schedules(app, backup)
         for volume in backup.volumes:
@@ -107,6 +124,23 @@ class AppRestore:
         app_protection.note_lost_defaults(app, backup)
         self._check_images(absent)
         return answer.app
+
+    def _remove_empty_app(self) -> None:
+        """Deletes the app unless it has a revision, or a grant that would go with it. Its volumes stay for the next
+        attempt."""
+        app = self.app
+        with contextlib.suppress(CloudlessError):
+            if (
+                (left := self._present())
+                and not left.history
+                and not app.fabric.get("HostGrant", app.namespace, self.name)
+            ):
+                rpc.DeleteApp(app.client, app_pb2.DeleteAppRequest(namespace=app.namespace, name=self.name))
+
+    def _lacks(self, what: str, remedy: str) -> None:
+        """Records data that the app had, and that this restore does not bring back."""
+        message = f"app {self.name} is restored, but {what}"
+        self.shortfalls.append(FailedPrecondition(message, reason=INCOMPLETE, remedy=remedy))
 
     def _is_restored(self, present: app_pb2.App) -> bool:
         """Returns whether an earlier run has done what this one asks for."""
@@ -159,8 +193,9 @@ class AppRestore:
             return None
         source = self._latest("volume", name, volume.created_at_ms)
         if volume.spec.HasField("directory"):
-            how = f"; `cloudlessctl backup restore-files` gets its files from snapshot {source.id}" if source else ""
-            app.note(f"warning: volume/{name} is a directory of a node, which is not restored{how}")
+            if not (is_there or volume.spec.protection == NO_PROTECTION):
+                how = f"`cloudlessctl backup restore-files` gets them from snapshot {source.id}" if source else ""
+                self._lacks(f"not the files of volume/{name}, which is a directory of a node", how or _NO_COPY)
             return None
         if source is None and volume.has_snapshots and not (options.starts_empty or is_there):
             raise FailedPrecondition(
@@ -170,10 +205,10 @@ class AppRestore:
                 remedy=f"restore it first with `backup restore-data s3://BUCKET volume/{name} -n {app.namespace}`, "
                 "or add --start-empty",
             )
-        if source is None:
-            app.note(
-                f"warning: volume/{name} has no off-site snapshot, so it {'is kept' if is_there else 'starts empty'}"
-            )
+        if source is None and (is_there or options.starts_empty or volume.spec.protection == NO_PROTECTION):
+            app.note(f"note: volume/{name} has no off-site snapshot, so it {'is kept' if is_there else 'starts empty'}")
+        elif source is None:
+            self._lacks(f"volume/{name} starts empty, because it has no off-site snapshot", _NO_COPY)
         elif is_there and not is_filling and not options.replaces:
             raise usage(
                 f"nothing of app {self.name} was changed: volume/{name} exists",
@@ -287,7 +322,8 @@ class AppRestore:
             self.app.note(f"note: bucket/{name} exists, and keeps its objects")
             return
         if (source := self._latest("bucket", name, 0)) is None:
-            self.app.note(f"warning: bucket/{name} has no snapshot here, so its objects are not restored")
+            if not self.options.starts_empty:
+                self._lacks(f"bucket/{name} is empty, because it has no snapshot here", _NO_COPY)
             return
         self.app.note(f"restoring bucket/{name} from snapshot {source.id}, taken {self._time_and_age(source)}")
         try:

@@ -37,18 +37,22 @@ def names_of_all(app: App, found: Sequence[Stored]) -> list[str]:
     return active
 
 
-def note_left_out(app: App, found: Sequence[Stored], command: Callable[..., str]) -> None:
-    """Names what a restore of all apps does not bring back. `command` makes a restore command of its arguments."""
+def note_left_out(app: App, found: Sequence[Stored], command: Callable[..., str]) -> int:
+    """Names the data that a restore of all apps does not bring back, and that the fabric lacks. Returns how many such
+    copies are not those of a deleted app. `command` makes a restore command of its arguments."""
     latest, used = catalog.latest_of_histories(found), set[str]()
-    for app_copy in (stored for stored in latest if stored.about.kind == "app" and not stored.about.inactive):
+    retired = set[str]()  # the data of apps that were deleted or down, which nobody expects back
+    for app_copy in (stored for stored in latest if stored.about.kind == "app"):
         with contextlib.suppress(CloudlessError):  # its restore reports that
             copy, namespace = app_copies.read(app_copy.root()), app_copy.about.namespace
-            used.update(f"volume/{namespace}/{volume.metadata.name}" for volume in copy.volumes)
-            used.update(f"bucket/{namespace}/{bucket}" for bucket in copy.buckets)
+            sources = retired if app_copy.about.inactive else used
+            sources.update(f"volume/{namespace}/{volume.metadata.name}" for volume in copy.volumes)
+            sources.update(f"bucket/{namespace}/{bucket}" for bucket in copy.buckets)
     left = [
         stored
         for stored in latest
         if stored.source and stored.about.kind in ("volume", "bucket") and stored.source not in used
+        if app.fabric.get(stored.about.kind.capitalize(), stored.about.namespace, stored.about.source) is None
     ]
     histories = Counter(stored.source for stored in left)
     for unused in sorted(left, key=lambda stored: stored.source):
@@ -59,6 +63,7 @@ def note_left_out(app: App, found: Sequence[Stored], command: Callable[..., str]
             f"warning: {counted(unknown, 'directory', 'directories')} of the bucket with unreadable or unnamed "
             "snapshots cannot be restored with --all; see `cloudlessctl backup list`"
         )
+    return sum(stored.source not in retired for stored in left)
 
 
 def restore(

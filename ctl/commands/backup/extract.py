@@ -18,6 +18,7 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.backup import external
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.progress import Progress
+from cloudless.ctl.output.times import instant_and_age
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition, NotFound
 from cloudless.wording import counted
@@ -58,7 +59,8 @@ def extract(
     SNAPSHOT is an ID or a name from `backup list`, or volume/NAME or bucket/NAME for the latest. DIRECTORY must be new
     or empty; with `-`, a tar archive goes to stdout. Only root on Linux gets the owners, extended attributes and
     special files. Of a bucket, it writes the current version of each object. Of app/NAME, it writes the
-    source, the variables, and resources.yaml with the secrets.
+    source, the variables, and resources.yaml with the secrets. With volume/NAME, a --path that has been deleted comes
+    from the newest snapshot that has it.
 
     A damaged snapshot costs only the files that the damage touches. Each is written as NAME.damaged, with zeros for its
     unreadable parts. The command lists them, and exits with status 1.
@@ -86,9 +88,8 @@ def extract(
             elif prefix:
                 raise usage("--key-prefix is only for the snapshot of a bucket")
             else:
-                root = stored.root()
-                entries = stored.repository.entries(root)
-                report = _write(app, stored, root, _subtree(entries, path) if path else entries, directory)
+                stored, root, entries = _with_path(app, _candidates(found, stored, snapshot), path)
+                report = _write(app, stored, root, entries, directory)
     except BrokenPipeError:
         raise
     except OSError as error:
@@ -121,10 +122,30 @@ def _extract_app(app: App, stored: Stored, directory: Path) -> Report:
     return Report(files=len(files))
 
 
-def _subtree(entries: Sequence[Entry], path: str) -> list[Entry]:
+def _candidates(found: Sequence[Stored], chosen: Stored, wanted: str) -> list[Stored]:
+    """Returns the chosen snapshot and, if the user has named only its volume, the earlier ones, newest first."""
+    own = (stored for stored in found if "/" in wanted and stored.history == chosen.history and not stored.problem)
+    earlier = (stored for stored in own if stored.reference < chosen.reference)
+    return [chosen, *sorted(earlier, key=lambda stored: stored.reference, reverse=True)]
+
+
+def _with_path(app: App, candidates: Sequence[Stored], path: str) -> tuple[Stored, Root, Sequence[Entry]]:
+    """Returns the first snapshot that has the path, with its root and the entries to write. Raises NotFound."""
     from cloudless.backups.repository import paths
 
-    return paths.subtree(entries, path, exact=True)
+    errors = []
+    for stored in candidates:
+        entries = stored.repository.entries(root := stored.root())
+        try:
+            entries = paths.subtree(entries, path, exact=True) if path else entries
+        except NotFound as error:
+            errors.append(error)
+            continue
+        if errors:
+            taken = instant_and_age(stored.about.taken_at_ms, app.clock.now_ms())
+            app.note(f"note: that snapshot no longer has the path, so it comes from {stored.id}, taken {taken}")
+        return stored, root, entries
+    raise errors[0]
 
 
 def _extract_bucket(app: App, stored: Stored, directory: str, prefix: str) -> Report | None:

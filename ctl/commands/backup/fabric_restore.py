@@ -8,6 +8,7 @@ import socket
 import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import groupby
 from typing import TYPE_CHECKING, Final
 
 from cloudless.api import rpc
@@ -18,16 +19,18 @@ from cloudless.backups.control_plane.remote import Destination
 from cloudless.backups.repository import catalog
 from cloudless.backups.repository.catalog import Stored
 from cloudless.ctl.app import App
-from cloudless.ctl.commands.backup import bucket_restore, external, image_restore, target
+from cloudless.ctl.commands.backup import bucket_restore, external, image_restore, pins, target
 from cloudless.ctl.commands.backup.volume_restore import VolumeRestore
 from cloudless.ctl.commands.volume.partial import refuse_partial
 from cloudless.ctl.output.times import instant_and_age
 from cloudless.ctl.resources.app import changes
 from cloudless.ctl.resources.app.resource import STUB as APPS
 from cloudless.ctl.resources.bucket.resource import STUB as BUCKETS
+from cloudless.ctl.resources.replica.calls import list_replicas
 from cloudless.ctl.resources.stub import Query
 from cloudless.ctl.resources.volume.resource import STUB as VOLUMES
 from cloudless.ctl.resources.volumesnapshot.resource import STUB as SNAPSHOTS
+from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.ctl.terminal import questions
 from cloudless.discovery.choice import host_of
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound, PermissionDenied
@@ -37,10 +40,11 @@ from cloudless.resources.volume.model import NO_PROTECTION
 from cloudless.wording import counted, listed
 
 if TYPE_CHECKING:
-    from cloudless.api.v1 import app_pb2, bucket_pb2
+    from cloudless.api.v1 import app_pb2, bucket_pb2, types_pb2
 
 TIMEOUT_MS: Final = 48 * 3_600_000  # for a large volume on a home link
 _START_MS: Final = 300_000  # for which an app is awaited
+_STOP_REASON: Final = "restore"
 _ALL: Final = Query(all_namespaces=True)
 
 
@@ -76,6 +80,8 @@ def remove_lost_nodes(app: App) -> None:
                 remedy="wait until `cloudlessctl get nodes` shows it as connected, or give up its data with "
                 f"`cloudlessctl node remove {name} --force --abandon-volumes --abandon-objects`; then run this again",
             )
+    if lost:
+        _hold_dependents(app, lost)
     for name in lost:
         request = control_pb2.RemoveNodeRequest(
             id=name, force=True, abandon_volumes=True, abandon_objects=True, abandon_images=True
@@ -90,6 +96,48 @@ def remove_lost_nodes(app: App) -> None:
             spec.node = ""
             rpc.PutVolume(app.client, volume_pb2.PutVolumeRequest(metadata=volume.metadata, spec=spec))
             app.note(f"warning: volume {namespace}/{name} has `protection: none`, so it was created again, empty")
+
+
+def _hold_dependents(app: App, lost: Sequence[str]) -> None:
+    """Stops the unfinished workloads that have dependencies and no surviving replica. A lost replica is replaced at
+    once, whereas a start waits for the dependencies, which wait for their data."""
+    replicas = list_replicas(app)
+    surviving = {(replica.namespace, replica.workload) for replica in replicas if replica.node_id not in ("", *lost)}
+    for workload in WORKLOAD.items(app, _ALL)[0]:
+        namespace, name = workload.metadata.namespace, workload.metadata.name
+        if workload.spec.depends_on and not (
+            _has_finished(workload) or workload.deleting or (namespace, name) in surviving
+        ):
+            request = control_pb2.StopWorkloadsRequest(namespace=namespace, names=[name], reason=_STOP_REASON)
+            request.erase_data = True  # the files of its replicas were lost with their nodes
+            rpc.StopWorkloads(app.client, request)
+
+
+def _start_dependents(app: App) -> None:
+    """Lifts the stops of `_hold_dependents`. Only a start that names a workload's dependencies waits for them."""
+    workloads = {(item.metadata.namespace, item.metadata.name): item for item in WORKLOAD.items(app, _ALL)[0]}
+    held = [key for key, workload in workloads.items() if _STOP_REASON in workload.stopped_by]
+    for namespace, keys in groupby(sorted(held), key=lambda key: key[0]):
+        names = {name for key in keys for name in (key[1], *(on.workload for on in workloads[key].spec.depends_on))}
+        present = sorted(name for name in names if (namespace, name) in workloads)
+        rpc.StartWorkloads(
+            app.client, control_pb2.StartWorkloadsRequest(namespace=namespace, names=present, reason=_STOP_REASON)
+        )
+
+
+def _move_pinned(app: App) -> None:
+    """Moves the workloads that are pinned to a lost node. A finished one stays, because a change would run it again."""
+    unfinished = (workload for workload in WORKLOAD.items(app, _ALL)[0] if not _has_finished(workload))
+    for workload in pins.move(app, unfinished):
+        request = control_pb2.ApplyWorkloadsRequest(erase_data=True)  # as in `_hold_dependents`
+        request.workloads.add(metadata=workload.metadata, spec=workload.spec)
+        for outcome in rpc.ApplyWorkloads(app.client, request).outcomes:
+            if outcome.error_message:
+                app.note(f"warning: workload/{outcome.name} stays pinned: {outcome.error_message}")
+
+
+def _has_finished(workload: types_pb2.Workload) -> bool:
+    return bool(workload.status.completed or workload.status.failed)
 
 
 def _is_lost(volume: volume_pb2.PersistentVolume) -> bool:
@@ -138,9 +186,11 @@ class FabricRestore:
                         self._restore_bucket(bucket, _history(found, "bucket", bucket))
             for reference in image_restore.restore(app, found, known.images):
                 errors.append(f"image {reference}: no node has it; build or import it again")
+            _move_pinned(app)
             for volume in filter(_is_lost, VOLUMES.items(app, _ALL)[0]):
                 with _attempt(app, errors, "volume", volume):
                     self._restore_volume(volume, _history(found, "volume", volume))
+            _start_dependents(app)
             self._forget_lost_snapshots(known.restored_from_ms)
             for copy in catalog.latest_of_histories([stored for stored in found if stored.about.kind == "app"]):
                 if (

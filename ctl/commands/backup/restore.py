@@ -12,6 +12,8 @@ from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.backup import external
 from cloudless.ctl.output import formats
+from cloudless.errors import FailedPrecondition
+from cloudless.wording import counted
 
 _TIMEOUT = "48h"  # a large volume on a home link
 
@@ -36,7 +38,7 @@ def restore(
         bool, typer.Option("--keep-volumes", help="An app's volumes that exist keep their contents.")
     ] = False,
     start_empty: Annotated[
-        bool, typer.Option("--start-empty", help="An app's volumes whose snapshots are missing start empty.")
+        bool, typer.Option("--start-empty", help="An app's volumes and buckets without a snapshot start empty.")
     ] = False,
     wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until an app's workloads are available.")] = True,
     allow_wider: options.AllowWider = False,
@@ -58,6 +60,9 @@ def restore(
     app/NAME brings an app back, running, with its secrets, volumes and image digests. It goes into its original
     namespace unless you give -n. Name several, or use --all. Apps get their copies from `backup target`. With an
     ID or --at, the app returns with the data of that restore point. For an app that runs, use `app restore`.
+
+    With -n, an app that this fabric still has is restored beside its original as a drill, without its routes and
+    published ports. The command exits with status 1 if any data is not restored.
 
     volume/NAME creates the volume in the current namespace. Its node downloads the data, and the next `compose up` or
     `app apply` uses it.
@@ -90,6 +95,7 @@ def restore(
         names = list(dict.fromkeys(snapshots or ()))
         if all(catalog.matching(found, wanted)[-1].about.kind == "app" for wanted in names):
             from cloudless.ctl.commands.backup import apps_restore
+            from cloudless.ctl.commands.backup.app_restore import INCOMPLETE
 
             if name or node or size:
                 raise usage("--as, --node and --size are not for apps", "to restore an app beside its original, use -n")
@@ -116,9 +122,16 @@ def restore(
                 names = names or apps_restore.names_of_all(app, found)
                 apps_restore.restore(app, at, found, names, how, wait=wait, format=format)
             finally:
+                start, left_out = ("cloudlessctl", "backup", "restore-data", url), 0
                 if all_apps:
-                    start = ("cloudlessctl", "backup", "restore-data", url)
-                    apps_restore.note_left_out(app, found, lambda *words: shlex.join((*start, *words, *access)))
+                    left_out = apps_restore.note_left_out(
+                        app, found, lambda *words: shlex.join((*start, *words, *access))
+                    )
+            if left_out:
+                what = f"the apps are restored, but the bucket has {counted(left_out, 'more source')} of data"
+                raise FailedPrecondition(
+                    what, reason=INCOMPLETE, remedy="run the commands above for those that you need"
+                )
             return
         if names[1:] or keep_volumes or start_empty:
             raise usage(

@@ -1,6 +1,5 @@
 """Implements `backup target`, which sets, shows or removes the fabric's off-site target."""
 
-import time
 from pathlib import Path
 from typing import Annotated, Final, Literal, NamedTuple
 
@@ -12,15 +11,12 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.commands.backup import external
+from cloudless.ctl.commands.backup import copies, external
 from cloudless.ctl.output import formats, table
-from cloudless.ctl.output.progress import Progress
-from cloudless.errors import DeadlineExceeded, FailedPrecondition, PermissionDenied
+from cloudless.ctl.resources.stub import Query
+from cloudless.errors import FailedPrecondition, PermissionDenied
 from cloudless.wording import counted
 
-_TEST_MS: Final = 300_000  # an endpoint that does not answer takes its time to fail
-_POLL_S: Final = 0.5
-_EXAMPLE: Final = "cloudlessctl backup target s3://BUCKET --endpoint URL --credentials-file s3.env"
 _COVER_ALL: Final = (
     "To add buckets, built and imported images and the control plane: cloudlessctl backup target --cover all"
 )
@@ -72,7 +68,9 @@ def target(
         bool, typer.Option("--take-over", help="After a restore: the original fabric is gone, so continue its copies.")
     ] = False,
     remove: Annotated[bool, typer.Option("--remove", help="Make no further off-site copies.")] = False,
-    wait: Annotated[bool, typer.Option("--wait", help="Wait until all that it covers has a copy there.")] = False,
+    wait: Annotated[
+        bool, typer.Option("--wait", help="Copy the present data now, and wait until it is there.")
+    ] = False,
     timeout: options.Timeout = "48h",
     format: options.DataOutput = "table",
 ) -> None:
@@ -100,10 +98,12 @@ def target(
     if remove:
         rpc.DeleteOffsiteTarget(app.client, pb.DeleteOffsiteTargetRequest())
         app.note("note: nothing was deleted, but scheduled snapshots in the bucket expire as newer ones are taken")
+    since_ms = _since_ms(app) if wait else 0
     changes = _set(app, given) if given != _Flags() else []
-    if wait and given == _Flags():  # setting the target reads it back too
-        _read_back(app)
-    status = _await_copies(app, timeout_ms) if wait else rpc.GetOffsiteStatus(app.client, pb.GetOffsiteStatusRequest())
+    if wait:
+        status = _await_present(app, timeout_ms, is_new=not since_ms or since_ms != _since_ms(app))
+    else:
+        status = rpc.GetOffsiteStatus(app.client, pb.GetOffsiteStatusRequest())
     data = formats.plain(status) | {"changes": changes}
     formats.print_result(app, format, data, *map(table.safe, (*changes, *_lines(status))))
 
@@ -115,7 +115,7 @@ def _set(app: App, given: _Flags) -> list[str]:
     status = rpc.GetOffsiteStatus(app.client, pb.GetOffsiteStatusRequest(omit_coverage=True))
     before = next((getattr(status, field) for field in ("target", "suspended") if status.HasField(field)), None)
     if before is None and not (given.url and given.endpoint and given.credentials_file):
-        raise usage("a new target needs its URL, --endpoint and --credentials-file", f"write: {_EXAMPLE}")
+        raise usage("a new target needs its URL, --endpoint and --credentials-file", f"write: {copies.EXAMPLE}")
     request = pb.PutOffsiteTargetRequest(target=before, keep_credentials=True)
     wanted, to = request.target, request.target.destination
     if given.endpoint not in ("", to.endpoint) and given.credentials_file is None:
@@ -139,7 +139,7 @@ def _set(app: App, given: _Flags) -> list[str]:
         request.credentials.update(external.credentials(at))
     if given.ca_file is not None:
         request.credentials["CA_PEM"] = remote.read_file(given.ca_file).encode()
-    answer = rpc.PutOffsiteTarget(app.client, request, timeout_ms=_TEST_MS)
+    answer = rpc.PutOffsiteTarget(app.client, request, timeout_ms=copies.TEST_MS)
     for warning in answer.warnings:
         app.note(f"warning: {warning}")
     keep = f". Keep {given.credentials_file} outside the fabric: no copy can be read without it"
@@ -162,7 +162,6 @@ def _set(app: App, given: _Flags) -> list[str]:
 def _refuse_unfinished_restore(app: App, status: pb.GetOffsiteStatusResponse) -> None:
     """Raises if the fabric's restore is unfinished, because it cannot continue after the target's takeover."""
     from cloudless.ctl.resources.bucket.resource import STUB as BUCKETS
-    from cloudless.ctl.resources.stub import Query
     from cloudless.problems.rules.offsite_target import unfinished_restore
 
     if status.lost_nodes:
@@ -190,38 +189,22 @@ def _settings(target: pb.OffsiteTarget) -> dict[str, str]:
     }
 
 
-def _read_back(app: App) -> None:
-    """Has the coordinator read the target's bucket back now, and prints a note if it refuses."""
-    try:
-        rpc.ReadBackOffsiteTarget(app.client, pb.ReadBackOffsiteTargetRequest(), timeout_ms=_TEST_MS)
-    except (PermissionDenied, FailedPrecondition) as error:  # such as for a viewer
-        app.note(f"note: the bucket was not read back now, so a recent loss may not show: {error.message}")
+def _await_present(app: App, timeout_ms: int, *, is_new: bool) -> pb.GetOffsiteStatusResponse:
+    """Waits until the target has the data as it is now. A target that `is_new` gets that without a request."""
+    if not is_new:
+        try:
+            _, failures = copies.take(app, Query(all_namespaces=True), timeout_ms, scheduled_only=True)
+        except PermissionDenied as error:
+            app.note(f"note: no snapshot was taken now, so the latest writes may have no copy: {error.message}")
+        else:
+            copies.refuse_incomplete(app, failures)
+        copies.read_back(app)
+    return copies.await_target(app, timeout_ms)
 
 
-def _await_copies(app: App, timeout_ms: int) -> pb.GetOffsiteStatusResponse:
-    """Waits until no copy is pending, and returns the status. Raises FailedPrecondition, DeadlineExceeded."""
-    end_ms = app.clock.monotonic_ms() + timeout_ms
-    with Progress(app) as line:
-        while True:
-            status = rpc.GetOffsiteStatus(app.client, pb.GetOffsiteStatusRequest())
-            if not status.HasField("target"):
-                raise FailedPrecondition("the fabric has no off-site target", reason="NoTarget", remedy=_EXAMPLE)
-            if not status.pending:
-                return status
-            if failed := next((gap for gap in status.pending if gap.failed), None):
-                remedy = "fix the cause; the fabric retries by itself"
-                raise FailedPrecondition(f"cannot copy {_gap(failed)}", reason="OffsiteCopyFailed", remedy=remedy)
-            if app.clock.monotonic_ms() >= end_ms:
-                raise DeadlineExceeded(
-                    f"there is no copy yet of {_gap(status.pending[0])}", remedy="the fabric continues"
-                )
-            line.show(f"{len(status.pending)} to go, such as {_gap(status.pending[0])}")
-            time.sleep(_POLL_S)
-
-
-def _gap(gap: pb.OffsiteGap) -> str:
-    """Returns a resource that has no off-site copy, and the cause, as text."""
-    return f"{gap.kind} {'/'.join(filter(None, (gap.namespace, gap.name)))}".strip() + f": {gap.cause}"
+def _since_ms(app: App) -> int:
+    """Returns since when the fabric has its target and password; 0 if it has none."""
+    return int(rpc.GetOffsiteStatus(app.client, pb.GetOffsiteStatusRequest(omit_coverage=True)).target.since_ms)
 
 
 def _lines(status: pb.GetOffsiteStatusResponse) -> list[str]:
@@ -230,7 +213,7 @@ def _lines(status: pb.GetOffsiteStatusResponse) -> list[str]:
         address = _settings(status.suspended)["address"]
         return [f"The fabric was restored from {address}, and makes no off-site copies; {TAKE_OVER}"]
     if not status.HasField("target"):
-        return [f"The fabric has no off-site target. To set one: {_EXAMPLE}"]
+        return [f"The fabric has no off-site target. To set one: {copies.EXAMPLE}"]
     to, apps = status.target.destination, counted(status.covered_apps, "app")
     settings, volumes = _settings(status.target), counted(status.covered_volumes, "volume")
     images = set(status.images) - {gap.name for gap in status.uncovered if gap.kind == "image"}
@@ -242,5 +225,5 @@ def _lines(status: pb.GetOffsiteStatusResponse) -> list[str]:
         f"It also covers {more}." if status.target.covers_all else _COVER_ALL,
     ]
     for title, gaps in (("Not copied yet:", status.pending), ("Not covered:", status.uncovered)):
-        lines += [title, *(f"  {_gap(gap)}" for gap in gaps)] if gaps else []
+        lines += [title, *(f"  {copies.described(gap)}" for gap in gaps)] if gaps else []
     return lines

@@ -1,6 +1,5 @@
 """Implements `bucket snapshot`, which copies a bucket to its external destination."""
 
-import functools
 from typing import Annotated
 
 import typer
@@ -10,13 +9,12 @@ from cloudless.api.v1 import bucket_snapshot_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms
 from cloudless.ctl.cli import options
-from cloudless.ctl.cli.following import TIMEOUT, Wait, follow
+from cloudless.ctl.cli.following import TIMEOUT, Wait
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources.bucket import snapshots
 from cloudless.ctl.resources.bucket.resource import STUB
 from cloudless.ctl.resources.cells import rough_bytes
-from cloudless.errors import FailedPrecondition
 
 
 @command("snapshot")
@@ -43,19 +41,17 @@ def snapshot(
     \b
     cloudlessctl bucket snapshot photos
     """
+    from cloudless.ctl.commands.backup.copies import await_bucket  # loads the whole `backup` group
+
     timeout_ms, shown = duration_ms(timeout, "--timeout"), f"bucket/{name}"
     request = bucket_snapshot_pb2.RequestBucketSnapshotRequest(namespace=app.namespace, name=name)
     rpc.RequestBucketSnapshot(app.client, request)
 
-    read = functools.partial(STUB.get, app, app.namespace, name)
-    bucket = follow(app, shown, read=read, doing=snapshots.activity, timeout_ms=timeout_ms) if wait else read()
+    bucket = await_bucket(app, name, timeout_ms) if wait else STUB.get(app, app.namespace, name)
     last = bucket.snapshots
     if not wait:
         formats.print_result(app, format, snapshots.data(bucket), f"{shown} snapshot requested")
         return
-    if last.failures or not last.latest:
-        message = last.message or "its destination has changed"
-        raise FailedPrecondition(f"the snapshot of {shown} failed: {message}", reason="SnapshotFailed")
     if last.message:
         app.note(f"warning: {last.message}")
     sizes = f"{last.objects} objects, {rough_bytes(last.size_bytes)}, {rough_bytes(last.transferred_bytes)} added"

@@ -29,7 +29,7 @@ _Audiences = Annotated[
         "--audience", metavar="NAME", help="Workload or token audience that may read it; repeatable. '': none."
     ),
 ]
-create = group("create", "Create a secret, or replace its values. Settings that you do not name stay.")
+create = group("create", "Create a secret, or change its values. Keys and settings that you do not name stay.")
 
 
 @command("registry", may_be_empty=("audiences",))
@@ -54,6 +54,7 @@ def registry(
     audiences: _Audiences = (),
     immutable: Immutable = False,
     expires: Expires = "",
+    replace: kept_settings.Replace = False,
 ) -> None:
     """Create or replace registry credentials.
 
@@ -85,7 +86,7 @@ def registry(
             versions.change(app, name, labels=labels, immutable=immutable, expires=expires, data=data)
             app.print(f"  it keeps its {' and '.join(key for key in given if key not in data)}")
             return
-    _put(app, name, labels, REGISTRY, data, audiences=audiences, immutable=immutable, expires=expires)
+    _put(app, name, labels, REGISTRY, data, audiences=audiences, immutable=immutable, expires=expires, replace=replace)
 
 
 @command("generic", may_be_empty=("audiences",))
@@ -109,11 +110,12 @@ def generic(
     audiences: _Audiences = (),
     immutable: Immutable = False,
     expires: Expires = "",
+    replace: kept_settings.Replace = False,
 ) -> None:
-    """Create or replace a secret with arbitrary values.
+    """Create a secret with arbitrary values, or set some of its values.
 
-    A workload reads them as files from a volume such as `{name: db, secret: {name: db}}`. The labels, audiences and
-    expiry of an existing secret stay, unless a flag changes them; --label KEY- removes a label.
+    A workload reads them as files from a volume such as `{name: db, secret: {name: db}}`. The other keys, labels,
+    audiences and expiry of an existing secret stay, unless a flag changes them; --label KEY- removes a label.
 
     \b
     cloudlessctl secret create generic db --from-file password.txt --from-file ca=/etc/ssl/db-ca.pem
@@ -136,7 +138,7 @@ def generic(
         data[key or Path(path).name] = read_input(path)
     if not data:
         raise usage("no values were given", "give --from-file or --from-env-file")
-    _put(app, name, labels, OPAQUE, data, audiences=audiences, immutable=immutable, expires=expires)
+    _put(app, name, labels, OPAQUE, data, audiences=audiences, immutable=immutable, expires=expires, replace=replace)
 
 
 @command("tls", may_be_empty=("audiences",))
@@ -150,6 +152,7 @@ def tls(
     audiences: _Audiences = (),
     immutable: Immutable = False,
     expires: Expires = "",
+    replace: kept_settings.Replace = False,
 ) -> None:
     """Create or replace a TLS certificate and its key.
 
@@ -159,7 +162,7 @@ def tls(
     from cloudless.core.secret import TLS
 
     data = {"tls.crt": read_input(cert), "tls.key": read_input(key)}
-    _put(app, name, labels, TLS, data, audiences=audiences, immutable=immutable, expires=expires)
+    _put(app, name, labels, TLS, data, audiences=audiences, immutable=immutable, expires=expires, replace=replace)
 
 
 _DELETE = "Delete secrets. Images that were already pulled stay on their nodes."
@@ -180,12 +183,24 @@ def _put(
     audiences: tuple[str, ...],
     immutable: bool,
     expires: str,
+    replace: bool,
 ) -> None:
-    """Creates or replaces a secret, keeping the settings that no flag names, and prints the result."""
+    """Creates or changes a secret, keeping the keys and settings that no flag names, and prints the result."""
+    from cloudless.core.secret import REGISTRY
     from cloudless.core.spec import Metadata
     from cloudless.resources.secret.manifest import SecretManifest
 
     before = kept_settings.stored(app, STUB, name)
+    others = {entry.key for entry in before.entries} - data.keys() if before else set()
+    if others and not replace and not type == before.type == REGISTRY:  # those keys are one login in two forms
+        if audiences or before.audiences or before.type != type or 0 < before.expires_at_ms <= app.clock.now_ms():
+            raise usage(  # then no single value can change
+                f"nothing was changed: secret/{name} would lose {', '.join(sorted(others))}",
+                "give those values too, or add --replace to delete them",
+            )
+        versions.change(app, name, labels=labels, immutable=immutable, expires=expires, data=data)
+        kept_settings.show_others(app, others, replaced=False)
+        return
     metadata = Metadata(name, app.namespace, kept_settings.labels_after(before, labels))
     expires_at_ms = versions.expiry_ms(app, expires) if expires else 0
     audiences = tuple(filter(None, audiences or (before.audiences if before else ())))
@@ -196,8 +211,8 @@ def _put(
     app.fabric.check_schemas([document])  # an older one would store the secret without its restrictions
     answer = STUB.put(app, document)
     app.print(f"secret/{name} {'configured' if answer.changed == 'updated' else answer.changed}")
-    dropped = {entry.key for entry in before.entries} - data.keys() if before else ()
-    versions.show_settings(app, answer.secret, dropped=dropped)
+    versions.show_settings(app, answer.secret)
+    kept_settings.show_others(app, others, replaced=True)
     if answer.removed_audiences:
         rest = "" if audiences else "; every workload of the namespace may use it now"
         app.note(f"warning: these audiences were removed: {', '.join(answer.removed_audiences)}{rest}")

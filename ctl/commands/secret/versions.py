@@ -1,7 +1,7 @@
 """Implements `secret update`, `secret history` and `secret rollback`."""
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import Annotated, Final
 
 import typer
@@ -89,11 +89,11 @@ def kept_expiry_ms(app: App, secret: secret_pb2.Secret) -> int:
     return int(secret.expires_at_ms)
 
 
-def show_settings(app: App, secret: secret_pb2.Secret, *, dropped: Iterable[str] = ()) -> None:
-    """Shows the secret's audiences, expiry, immutability and labels, and the settings dropped."""
+def show_settings(app: App, secret: secret_pb2.Secret) -> None:
+    """Shows the secret's audiences, expiry, immutability and labels."""
     readers = secret.audiences and f"only for {', '.join(secret.audiences)}"
     ends = secret.expires_at_ms and f"expires {expiry(secret.expires_at_ms, app.clock.now_ms())}"
-    kept_settings.show(app, [readers, ends, secret.immutable and "immutable"], secret.metadata.labels, dropped=dropped)
+    kept_settings.show(app, [readers, ends, secret.immutable and "immutable"], secret.metadata.labels)
 
 
 @command("history")

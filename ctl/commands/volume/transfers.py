@@ -130,7 +130,10 @@ def run(
             app.note(f"warning: {warning}")
         _announce(app, request.name, group)
     if not confirmed:
-        raise usage(f"nothing was changed: {'; '.join(unconfirmed)}", "add --yes to confirm")
+        *others, last = dict.fromkeys(unconfirmed or [""])
+        for effect in (*others, last) if others else ():
+            app.note(f"warning: {effect}")
+        raise usage(f"nothing was changed: {'see the losses above' if others else last}", "add --yes to confirm")
     started = members
     if wait:
         members = [ended(app, volume, timeout_ms) for volume in members]

@@ -55,12 +55,10 @@ def test_the_advice_for_a_directory_changes_only_that_volume_and_says_where_it_g
     assert json.loads(run("get", "snapshotschedules", "-o", "json"))["items"] == []
 
 
-@pytest.mark.parametrize(
-    ("words", "warns"), [(["@hourly"], True), (["@hourly", "--volume", "data"], True), (["@daily"], False)]
-)
-def test_it_warns_when_it_shortens_the_default_history(run, words, warns):
+@pytest.mark.parametrize(("words", "kept"), [(["@hourly"], 96), (["@hourly", "--volume", "data"], 96), (["@daily"], 7)])
+def test_it_keeps_the_span_of_the_default_history(run, words, kept):
     said = run("backup", "schedule", *words)
-    assert ("shortens the history of data from 4 days to about 7 hours" in said, "warning" in said) == (warns, warns)
+    assert (f"keeps {kept} snapshots" in said, "shortens" in said) == (True, False)
 
 
 def test_describe_states_the_days_that_are_kept(run, set_target):
@@ -87,7 +85,14 @@ def test_a_schedule_without_a_destination_does_not_claim_to_stay_in_the_fabric(r
 
 
 @pytest.mark.parametrize("scope", [["--volume", "data"], []])
-def test_it_warns_when_a_more_frequent_schedule_shortens_the_history(run, scope):
-    assert "warning" not in run("backup", "schedule", "@daily", "--keep", "90", *scope)
-    assert "from 90 days to about 3 days" in run("backup", "schedule", "@hourly", *scope)
-    assert "warning" not in run("backup", "schedule", "@hourly", *scope)
+def test_a_more_frequent_schedule_shortens_the_history_only_with_keep(ctl, run, scope):
+    run("backup", "schedule", "@daily", "--keep", "30", *scope)
+    assert "keeps 120 snapshots" in run("backup", "schedule", "0 */6 * * *", *scope)
+    refused = ctl("backup", "schedule", "@hourly", *scope)
+    assert (refused.code, "reach back 30 days" in refused.err) == (1, True)
+    assert "0 */6 * * *" in run("describe", "volume", "data")
+    assert "from 30 days to about 24 hours" in run("backup", "schedule", "@hourly", "--keep", "24", *scope)
+
+
+def test_a_wrong_schedule_is_named(ctl, run):
+    assert "spec.snapshots.schedule" in ctl("backup", "schedule", "often", "--volume", "data").err

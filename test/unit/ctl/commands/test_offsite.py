@@ -55,11 +55,13 @@ def backup(ctl, bucket, tmp_path):
         yield run
 
 
-def add_snapshot(bucket, content, *, password=PASSWORD, name="ab" * 16, id=5, **about):
+def add_snapshot(bucket, content, *, password=PASSWORD, name="ab" * 16, id=5, file_name=b"note", title="", **about):
     objects = s3.MemoryObjects()
     with contextlib.closing(SnapshotWriter(Repository(objects, external_key(password.encode(), name)), id)) as writer:
-        file = Entry((b"data",), b"note", 0o100644, size=len(content), pieces=writer.add([content]))
-        written = writer.finish([Entry((), b"data", 0o40755), file], {}, About(namespace="default", **about))
+        file = Entry((b"data",), file_name, 0o100644, size=len(content), pieces=writer.add([content]))
+        written = writer.finish(
+            [Entry((), b"data", 0o40755), file], {}, About(namespace="default", name=title, **about)
+        )
     bucket.stored |= {f"other/deep/{name}/{key}": data for key, data in objects.stored.items()}
     return written.root[:12]
 
@@ -113,6 +115,23 @@ def test_one_path_is_listed_and_extracted(backup, tmp_path):
     assert backup("extract", "nightly", tmp_path / "out", "--path", "/dir/kept").code == 0
     assert [(each.name, each.read_text()) for each in (tmp_path / "out").iterdir()] == [("kept", "kept. " * 1000)]
     assert "has no '/data/dir'" in backup("files", "nightly", "/data/dir").err
+
+
+def test_a_deleted_path_comes_from_the_newest_snapshot_that_has_it(backup, bucket, tmp_path):
+    about = {"source": "diary", "source_created_at_ms": 1}
+    older = add_snapshot(bucket, b"written", taken_at_ms=5, **about)
+    latest = add_snapshot(bucket, b"other", id=6, taken_at_ms=6, file_name=b"other", **about)
+    outcome = backup("extract", "volume/diary", tmp_path / "out", "--path", "/note")
+    assert (f"comes from {older}" in outcome.err, (tmp_path / "out/note").read_text()) == (True, "written")
+    for wanted, path in ((latest, "/note"), ("volume/diary", "/never")):
+        assert f"has no '{path}'" in backup("extract", wanted, tmp_path / "none", "--path", path).err
+
+
+def test_an_image_is_extracted_by_the_name_in_the_list(backup, bucket, tmp_path):
+    add_snapshot(bucket, b"layer", kind="image", source="web", title="registry.test/team/web:1")
+    assert "registry.test/team/web:1" in backup("list").out
+    assert backup("extract", "registry.test/team/web:1", tmp_path / "out").code == 0
+    assert (tmp_path / "out/note").read_text() == "layer"
 
 
 def test_extract_overwrites_nothing(backup, tmp_path):

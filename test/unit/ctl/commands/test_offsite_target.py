@@ -15,6 +15,7 @@ from cloudless.coordinator.volumes.snapshots.external.imports import ExternalSna
 from cloudless.core.model import Role
 from cloudless.core.spec import Metadata
 from cloudless.ctl.commands.backup import image_restore
+from cloudless.errors import FailedPrecondition
 from cloudless.resources.volume.policy import SnapshotDestination
 from cloudless.testing.addresses import free_port
 from cloudless.testing.fakes import s3
@@ -45,7 +46,7 @@ def bucket():
 def backup(ctl, bucket, tmp_path, monkeypatch):
     monkeypatch.setattr(saving, "PERIOD_S", 0.02)
     monkeypatch.setattr(copying, "PERIOD_S", 0.02)
-    monkeypatch.setattr("cloudless.ctl.commands.backup.target._POLL_S", 0.02)
+    monkeypatch.setattr("cloudless.ctl.commands.backup.copies._POLL_S", 0.02)
     with s3.served(bucket) as location:
 
         def run(
@@ -238,8 +239,73 @@ def test_a_restore_of_all_apps_names_the_volumes_that_it_leaves(ctl, backup, buc
     store("data")
     apply("app", "apply", "shop", text="{apiVersion: cloudless.dev/v1, kind: Volume, metadata: {name: x}, spec: {}}")
     backup("target", "--wait")
-    said = backup("restore", "--all").err
-    assert (command in said, said.count("is left out")) == (True, 2), said
+    assert ctl("app", "delete", "shop", "--volumes").code == 0
+    apply("app", "apply", "blog")
+    backup("target", "--wait")
+    until(lambda: "(deleted)" in backup("list").out, what="the mark")
+    assert ctl("backup", "target", "--remove").code == ctl("app", "delete", "blog").code == 0
+    outcome = backup("restore", "--all", "--no-wait")
+    assert (command in outcome.err, outcome.err.count("is left out, because")) == (True, 2), outcome
+    assert (outcome.code, "app/blog restored" in outcome.out, "2 more sources" in outcome.err) == (1, True, True)
+
+
+PUBLISHED = SHOP.replace("ports: [{port: 80}]", "ports: [{port: 80, nodePort: 8080}]").replace(
+    "{containerPort: 80}", "{containerPort: 80, hostPort: 9090}"
+)
+
+
+def test_a_drill_runs_beside_its_original_without_its_routes_and_ports(ctl, backup, apply):
+    def spec(namespace, kind):
+        return items(ctl("-n", namespace, "get", kind, "web", "-o", "json"))[0]["spec"]
+
+    apply("app", "apply", "shop", text=PUBLISHED % "")
+    assert ctl("domain", "add", "shop", "b.example", "--anyone", "--no-wait").code == 0
+    backup("target", "--wait")
+    outcome = backup("restore", "app/default/shop", "-n", "drill", "--no-wait")
+    assert (outcome.code, "without its published ports, routes" in outcome.err) == (0, True), outcome
+    assert [len(items(ctl("-n", each, "get", "ingresses", "-o", "json"))) for each in ("default", "drill")] == [2, 0]
+    assert [spec(each, "service")["ports"][0].get("nodePort") for each in ("default", "drill")] == [8080, None]
+    assert "hostPort" not in spec("drill", "workload")["containers"][0]["ports"][0]
+
+
+def test_a_failed_restore_leaves_no_empty_app(ctl, backup, apply, monkeypatch):
+    def fail(*_):
+        raise FailedPrecondition("the node has gone")
+
+    apply("app", "apply", "shop")
+    backup("target", "--wait")
+    monkeypatch.setattr(image_restore, "restore", fail)
+    assert "the node has gone" in backup("restore", "app/default/shop", "-n", "drill").err
+    assert [items(ctl("-n", "drill", "get", kind, "-o", "json")) for kind in ("apps", "secrets")] == [[], []]
+
+
+@pytest.mark.parametrize(("flags", "code"), [((), 1), (("--start-empty",), 0)])
+def test_an_app_whose_bucket_has_no_snapshot_is_not_restored_in_full(ctl, backup, apply, flags, code):
+    apply(
+        "app", "apply", "shop", text="{apiVersion: cloudless.dev/v1, kind: Bucket, metadata: {name: photos}, spec: {}}"
+    )
+    backup("target", "--wait", "--cover", "apps")
+    assert ctl("backup", "target", "--remove").code == ctl("app", "delete", "shop").code == 0
+    outcome = backup("restore", "app/shop", "--no-wait", *flags)
+    assert (outcome.code, "bucket/photos is empty" in outcome.err) == (code, bool(code)), outcome
+
+
+def test_an_app_that_is_pinned_to_an_absent_node_is_pinned_to_a_present_one(ctl, control, backup, apply):
+    control.add_node("new")
+    with control.node("new") as node:
+        node.device.owner.accepting, node.device.owner.volume_bytes = True, 2**40
+        node.device.features.add(name="containerd.volumes", available=True)
+    apply(
+        "app",
+        "apply",
+        "shop",
+        text=(SHOP % "").replace("replicas: 0", "replicas: 0, placement: {nodeSelector: {node: old}}"),
+    )
+    backup("target", "--wait")
+    outcome = backup("restore", "app/shop", "-n", "other", "--no-wait")
+    assert (outcome.code, "runs on new, because node old is gone" in outcome.err) == (0, True), outcome
+    (workload,) = items(ctl("-n", "other", "get", "workloads", "-o", "json"))
+    assert workload["spec"]["placement"]["nodeSelector"] == {"node": "new"}
 
 
 @pytest.mark.parametrize(("stored", "is_missing"), [("web:demo", False), ("web:other", True)])

@@ -25,7 +25,7 @@ def bucket():
 @pytest.fixture
 def backup(ctl, bucket, tmp_path, monkeypatch):
     monkeypatch.setattr(copying, "PERIOD_S", 0.02)
-    monkeypatch.setattr("cloudless.ctl.commands.backup.target._POLL_S", 0.02)
+    monkeypatch.setattr("cloudless.ctl.commands.backup.copies._POLL_S", 0.02)
     with s3.served(bucket) as location:
 
         def run(verb, *arguments, url="s3://backups/home", password=PASSWORD):
