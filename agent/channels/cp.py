@@ -113,11 +113,11 @@ async def _send_comparison(root: Path, asked: pb.FileComparison, stream: Stream)
 
 def _compared(root: Path, asked: pb.FileComparison) -> pb.ComparedFiles:
     """Compares the volume's files with the client's digests, and returns which would be replaced or kept."""
-    digests, known = dict(asked.digests), copy_from.Source(frozenset(asked.deleted), asked.whole)
+    digests, known = dict(asked.digests), copy_from.Source(frozenset(asked.deleted), asked.whole, dict(asked.texts))
     verdicts = copy_from.compare(root, digests, workload=asked.workload, known=known)
     replaced, kept = (
-        sorted(name for name, verdict in verdicts.items() if verdict is wanted)
-        for wanted in (copy_from.Verdict.REPLACE, copy_from.Verdict.KEEP)
+        sorted(name for name, verdict in verdicts.items() if verdict in wanted)
+        for wanted in ((copy_from.Verdict.REPLACE, copy_from.Verdict.MERGE), (copy_from.Verdict.KEEP,))
     )
     new, left = copy_from.news(root, kept, digests, workload=asked.workload, known=known)
     return pb.ComparedFiles(

@@ -118,7 +118,7 @@ async def _mirror(data: Path, asked: pb.CopyOpen, stream: Stream) -> pb.CopyRepo
 
 
 def _act(data: Path, step: pb.MirrorStep) -> pb.ComparedFiles:
-    """Runs a mirror action: records the differences, or resolves them for the source or for the volume."""
+    """Runs a mirror action: records the differences or the source's files, or resolves the differences."""
     cp.check_paths(step.kept)
     cp.check_paths(step.left)
     match step.action:
@@ -126,6 +126,9 @@ def _act(data: Path, step: pb.MirrorStep) -> pb.ComparedFiles:
             return pb.ComparedFiles(newly_left=differences.record(data, kept=set(step.kept), left=list(step.left)))
         case pb.MIRROR_ACTION_USE_SOURCE:
             return pb.ComparedFiles(kept=differences.use_source(data, list(step.kept)))
+        case pb.MIRROR_ACTION_ADOPT:
+            mirror.adopt(data, dict(step.digests))
+            return pb.ComparedFiles()
         case pb.MIRROR_ACTION_USE_VOLUME:
             differences.use_volume(data, set(step.kept))
             return pb.ComparedFiles()

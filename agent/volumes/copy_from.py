@@ -2,7 +2,8 @@
 
 A file is copied when it is new or has changed in the source, unless the application has changed, created or deleted it
 in the volume. Only a file that was deleted in git is deleted, on the same condition. The digests of the copied files
-are kept in the volume, hidden from containers; a file that matches no digest belongs to the application.
+are kept in the volume, hidden from containers; a file that matches no digest belongs to the application. If both have
+changed a text file, their edits are merged by line.
 """
 
 import enum
@@ -12,14 +13,19 @@ import json
 import os
 import signal
 import stat
+import time
 from collections.abc import Collection, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
+from types import MappingProxyType
 from typing import Final, NamedTuple
 
+from cloudless.agent.volumes import line_merge, merge_bases
 from cloudless.archive.digests import (
     DIRECTORY,
     HASHED_BYTES_MAX,
+    MERGED_BYTES_MAX,
     TOP,
     content_digests,
     large_digest,
@@ -36,7 +42,8 @@ LEDGER: Final = "copied.json"
 # version that was not copied, which the user may copy by hand. LEFT: the files that have left the source, and stay.
 # A file that returns to the source and is withheld remains in LEFT, because an older clone may have brought it.
 # REMOVED: the files that a mirror has deleted, and that a replica of an earlier spec may copy again.
-NEWEST, WITHHELD, LEFT, REMOVED = "", ":withheld", ":left", ":removed"
+# BASES: not digests, but the texts of NEWEST, as `merge_bases` stores them.
+NEWEST, WITHHELD, LEFT, REMOVED, BASES = "", ":withheld", ":left", ":removed", ":bases"
 _SAFELY: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
 # SQLite and DuckDB keep committed rows in such a file while the database itself is unchanged.
 _JOURNALS: Final = ("-wal", "-journal", ".wal")
@@ -51,6 +58,7 @@ class Verdict(enum.Enum):
     CREATE = "create"
     REPLACE = "replace"
     PRESENT = "present"  # the volume has that content already
+    MERGE = "merge"  # the application has changed other lines of it
     KEEP = "keep"  # the application has changed, created or deleted it
 
 
@@ -59,6 +67,15 @@ class Source(NamedTuple):
 
     deleted: Collection[str] = ()  # in git
     is_whole: bool = False  # it has no other files
+    texts: Mapping[str, bytes] = MappingProxyType({})  # of the files for which `compare` tries a merge
+
+
+class Merged(NamedTuple):
+    content: bytes
+    status: os.stat_result  # of the volume's file, whose owner and mode stay: the application may have added a secret
+
+    def mode(self, source: os.stat_result) -> int:
+        return stat.S_IMODE(self.status.st_mode) & ~0o111 | source.st_mode & 0o111
 
 
 _UNKNOWN: Final = Source()
@@ -70,8 +87,12 @@ def compare(data: Path, digests: Mapping[str, str], *, workload: str, known: Sou
         ledger = read_ledger(data)
         note_copied_by_hand(root, ledger)
         decided = verdicts(root, ledger, digests, workload=workload)
-        kept = (name for name, verdict in decided.items() if verdict is Verdict.KEEP and known.deleted)
-        return decided | {name: Verdict.CREATE for name in kept if _gives_way(root, ledger, name, known.deleted)}
+        for name in [name for name, verdict in decided.items() if verdict is Verdict.KEEP]:
+            if known.deleted and _gives_way(root, ledger, name, known.deleted):
+                decided[name] = Verdict.CREATE
+            elif name in known.texts and merged(root, ledger, name, known.texts[name]) is not None:
+                decided[name] = Verdict.MERGE
+        return decided
 
 
 def news(
@@ -128,7 +149,9 @@ def copy_changed(
             verdict = Verdict.CREATE if is_new else decided.get(name)
             if verdict is Verdict.REPLACE and is_open_for_writing(root, name):
                 verdict = Verdict.KEEP  # another container would go on writing to the replaced file
-            if verdict in (Verdict.CREATE, Verdict.REPLACE) and not _place(root, name, files[name], uid=uid, gid=gid):
+            elif verdict is Verdict.KEEP and _merge(root, ledger, name, files[name]):
+                verdict = Verdict.MERGE
+            if verdict in (Verdict.CREATE, Verdict.REPLACE) and not _copy(root, name, files[name], uid=uid, gid=gid):
                 verdict = Verdict.KEEP
             if verdict is Verdict.KEEP:
                 kept.append(name)
@@ -139,6 +162,8 @@ def copy_changed(
             if verdict is not None or newest.get(name) == digest:
                 newest[name] = digest
                 withheld.pop(name, None)
+        arrived = (name for name, digest in digests.items() if newest.get(name) == digest)
+        merge_bases.remember(ledger[BASES], arrived, lambda name: files[name].read_bytes())
     return kept
 
 
@@ -210,7 +235,7 @@ def forget(ledger: Ledger, name: str) -> None:
 def editing(data: Path) -> Iterator[tuple[int, Ledger]]:
     """Yields the opened `data` and its ledger, and stores the ledger if it has changed."""
     with locked(data), opened(data, os.O_DIRECTORY) as root:
-        ledger: Ledger = {NEWEST: {}, WITHHELD: {}, LEFT: {}} | read_ledger(data)
+        ledger: Ledger = {NEWEST: {}, WITHHELD: {}, LEFT: {}, BASES: {}} | read_ledger(data)
         before = json.dumps(ledger)
         note_copied_by_hand(root, ledger)
         yield root, ledger
@@ -257,6 +282,26 @@ def verdicts(root: int, ledger: Ledger, digests: Mapping[str, str], *, workload:
             verdict = Verdict.KEEP
         decided[name] = verdict
     return decided
+
+
+def merged(root: int, ledger: Ledger, name: str, text: bytes) -> Merged | None:
+    """Returns the volume's file with the edits that lead from its last copy to `text`. Returns None if they conflict
+    with the application's, if that copy's text is unknown, or if the file is being written."""
+    base = merge_bases.recall(ledger.get(BASES, {}), name, ledger.get(NEWEST, {}).get(name, ""))
+    if base is None or (present := text_of(root, name)) is None or is_open_for_writing(root, name):
+        return None
+    content = line_merge.merged(base, source=text, volume=present)
+    if content is None or has_changed_database(root, ledger, {}, name):
+        return None
+    with opened_file(root, name) as file:
+        return Merged(content, os.fstat(file))
+
+
+def text_of(root: int, name: str) -> bytes | None:
+    """Returns the content of a regular file that is small enough to be merged; None for any other entry."""
+    with suppress(OSError), opened_file(root, name) as file, open(file, "rb", closefd=False) as stream:
+        return stream.read() if os.fstat(file).st_size <= MERGED_BYTES_MAX else None
+    return None
 
 
 def is_uploaded(ledger: Ledger, name: str, found: frozenset[str]) -> bool:
@@ -366,11 +411,24 @@ def move(staging: int | None, staged: str, root: int, name: str, *, is_directory
     return True
 
 
-def _place(root: int, name: str, file: Path, *, uid: int, gid: int) -> bool:
-    """Copies a file into the volume atomically and without following links, and returns whether it could."""
-    content, status = file.read_bytes(), file.stat()
+def _copy(root: int, name: str, file: Path, *, uid: int, gid: int) -> bool:
+    status = file.stat()
     mode = stat.S_IMODE(status.st_mode) | stat.S_IRUSR | stat.S_IWUSR
-    entry = Entry(name, Kind.FILE, mode, len(content), int(status.st_mtime), uid=uid, gid=gid)
+    return _place(root, file.read_bytes(), Entry(name, Kind.FILE, mode, 0, int(status.st_mtime), uid=uid, gid=gid))
+
+
+def _merge(root: int, ledger: Ledger, name: str, file: Path) -> bool:
+    """Merges the source's edits into the volume's file, and returns whether it could."""
+    if (result := merged(root, ledger, name, file.read_bytes())) is None:
+        return False
+    mode, owner = result.mode(file.stat()), result.status
+    entry = Entry(name, Kind.FILE, mode, 0, int(time.time()), uid=owner.st_uid, gid=owner.st_gid)
+    return _place(root, result.content, entry)
+
+
+def _place(root: int, content: bytes, entry: Entry) -> bool:
+    """Writes a file into the volume atomically and without following links, and returns whether it could."""
+    entry, name, uid, gid = replace(entry, size=len(content)), entry.path, entry.uid, entry.gid
     unpacker = Unpacker(root, owners=Owners.ARCHIVE)
     try:
         for parent in reversed(Path(name).parents[:-1]):

@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.volumes import copy_from, imports
-from cloudless.agent.volumes.copy_from import LEFT, NEWEST, REMOVED, WITHHELD, Ledger, Verdict
+from cloudless.agent.volumes import copy_from, imports, merge_bases
+from cloudless.agent.volumes.copy_from import BASES, LEFT, NEWEST, REMOVED, WITHHELD, Ledger, Verdict
 from cloudless.archive.digests import DELETED, DIRECTORY, FORGOTTEN, TOP
 from cloudless.errors import FailedPrecondition
 from cloudless.host.files import opened
@@ -20,7 +20,7 @@ from cloudless.host.files import opened
 _STAGING: Final = "mirror"
 _LEDGER_BYTES_MAX: Final = 48 * 2**20  # it must fit the root of a snapshot
 _READ_BYTES: Final = 2**20
-_NO_WORKLOADS: Final = (NEWEST, WITHHELD, LEFT)
+_NO_WORKLOADS: Final = (NEWEST, WITHHELD, LEFT, BASES)
 
 
 def listing(data: Path) -> bytes:
@@ -64,10 +64,13 @@ def apply(data: Path, digests: Mapping[str, str]) -> tuple[list[str], list[str]]
             if carried and digests[name] == DELETED:
                 ledger.setdefault(REMOVED, {})[name] = carried[-1]
             ledger[LEFT] |= {name: ""} if stays else {}
+        texts = dict[str, bytes]()  # of the merged files, as the source has them
         for name, verdict in copy_from.verdicts(root, ledger, wanted, workload=NEWEST).items():
             is_due = verdict in (Verdict.CREATE, Verdict.REPLACE)
             if verdict is Verdict.KEEP and _is_same(staging, staged[name], root, name):
                 copy_from.move(staging, staged[name], root, name)  # a large file gets the time that is in its digest
+            elif verdict is Verdict.KEEP and (text := _merge(staging, staged[name], root, name, ledger)) is not None:
+                texts[name], is_due = text, True
             elif verdict is Verdict.KEEP or (is_due and not copy_from.move(staging, staged[name], root, name)):
                 kept.append(name)
                 withheld[name] = wanted[name]
@@ -79,17 +82,45 @@ def apply(data: Path, digests: Mapping[str, str]) -> tuple[list[str], list[str]]
             ledger.get(REMOVED, {}).pop(name, None)
         for name in wanted.keys() - set(kept):
             ledger[LEFT].pop(name, None)
+        arrived = wanted.keys() - set(kept)
+        merge_bases.remember(ledger[BASES], arrived, lambda name: texts.get(name, copy_from.text_of(root, name)))
     imports.discard(data.parent / _STAGING)
     return changed, kept
+
+
+def adopt(data: Path, digests: Mapping[str, str]) -> None:
+    """Records these versions as the last copies, and changes no file, so that only later edits of the source follow.
+    Raises FailedPrecondition too."""
+    with copy_from.editing(data) as (root, ledger):
+        _check_size(ledger)
+        ledger[NEWEST] |= digests
+        merge_bases.remember(ledger[BASES], digests, lambda name: copy_from.text_of(root, name))
+
+
+def _merge(staging: int, staged: str, root: int, name: str, ledger: Ledger) -> bytes | None:
+    """Merges the staged file's edits into the volume's. Returns the staged text, or None if that is impossible."""
+    if (text := copy_from.text_of(staging, staged)) is None or not (
+        result := copy_from.merged(root, ledger, name, text)
+    ):
+        return None
+    with open(os.open(staged, os.O_WRONLY | os.O_TRUNC | os.O_NOFOLLOW, dir_fd=staging), "wb") as file:
+        os.fchmod(file.fileno(), result.mode(os.fstat(file.fileno())))
+        file.write(result.content)
+    return text if copy_from.move(staging, staged, root, name) else None
 
 
 def _check(staging: int, digests: Mapping[str, str], ledger: Ledger) -> None:
     """Raises FailedPrecondition if a staged file has another digest or the ledger is too large."""
     if any(digest not in (copy_from.stored(staging, name) or ()) for name, digest in digests.items()):
         raise FailedPrecondition("a file changed while it was read", reason="SourceChanged", remedy="apply again")
-    if digests and len(json.dumps(ledger)) > _LEDGER_BYTES_MAX:
+    if digests:
+        _check_size(ledger)
+
+
+def _check_size(ledger: Ledger) -> None:
+    if len(json.dumps(ledger)) > _LEDGER_BYTES_MAX:
         raise FailedPrecondition(
-            "the directory has too many files for settings",
+            "the directory has too many files to follow their edits",
             reason="TooManyFiles",
             remedy="list it under x-cloudless.data in the Compose file",
         )

@@ -7,6 +7,7 @@ import os
 from typing import Final
 
 HASHED_BYTES_MAX: Final = 2 * 2**20  # more than any source of a file volume holds
+MERGED_BYTES_MAX: Final = 512 * 2**10  # of a text file whose edits are merged by line
 # In the place of digests. FORGOTTEN: it has left the source, and stays in the volume.
 DIRECTORY, DELETED, FORGOTTEN = "directory", "", "forgotten"
 TOP: Final = "."  # the path of the mirrored directory itself
@@ -26,6 +27,11 @@ def large_digest(status: os.stat_result) -> str:
 def upload_digest(content: bytes, mode: int) -> str:
     """Returns the digest of a file's content and its execute bits."""
     return hashlib.sha256(b"%o\0%s" % (mode & 0o111, content)).hexdigest()
+
+
+def is_mergeable(content: bytes) -> bool:
+    """Returns whether a file is text, by git's rule, and small enough to be merged by line."""
+    return len(content) <= MERGED_BYTES_MAX and b"\0" not in content
 
 
 def content_digests(content: bytes) -> frozenset[str]:

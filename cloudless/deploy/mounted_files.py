@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from cloudless.api import rpc
 from cloudless.api.v1 import session_pb2, volume_files_pb2
-from cloudless.archive.digests import upload_digest
+from cloudless.archive.digests import is_mergeable, upload_digest
 from cloudless.changes.finding import Finding, Level, Reason
 from cloudless.core.containers.copied_files import CopiedFiles, copied_files
 from cloudless.core.containers.references import config_map_sources, secret_sources
@@ -50,8 +50,8 @@ def findings(fabric: Fabric, read: Parsed, *, mirrored: Collection[str], is_prev
                 yield about(Level.WARNING.value, message=message, remedy="`cloudlessctl doctor` names any that differ")
                 continue
             if is_preview and report.replaced:
-                message = f"volume/{copy.volume} gets your version of {listed(report.replaced)}"
-                yield about(Level.NOTE.value, message=f"{message}, which the application has not changed")
+                message = f"volume/{copy.volume} gets your changes of {listed(report.replaced)}"
+                yield about(Level.NOTE.value, message=message)
             left = () if copy.volume in mirrored else report.newly_left
             yield from new_differences(namespace, copy.volume, report.newly_kept, left)
 
@@ -64,17 +64,21 @@ def new_differences(namespace: str, volume: str, kept: Sequence[str], left: Sequ
 
 
 def comparison(workload: str, copy: CopiedFiles, lookup: Lookup) -> session_pb2.FileComparison:
-    """Builds the request that compares a workload's copied files with a volume's, by digest."""
-    digests = dict(_digests(copy.files, lookup))
+    """Builds the request that compares a workload's copied files with a volume's."""
+    files = {path: (content, mode) for path, content, mode in _files(copy.files, lookup)}
+    digests = {path: upload_digest(*file) for path, file in files.items()}
+    texts = {path: content for path, (content, _) in files.items() if is_mergeable(content)}
     is_whole = copy.is_whole and copy.paths <= digests.keys()
-    return session_pb2.FileComparison(workload=workload, digests=digests, deleted=copy.deleted, whole=is_whole)
+    return session_pb2.FileComparison(
+        workload=workload, digests=digests, deleted=copy.deleted, whole=is_whole, texts=texts
+    )
 
 
-def _digests(files: Volume, lookup: Lookup) -> Iterator[tuple[str, str]]:
-    """Yields the path and digest of each file that inline content, config maps and secrets provide."""
+def _files(files: Volume, lookup: Lookup) -> Iterator[tuple[str, bytes, int]]:
+    """Yields the path, content and mode of each file that inline content, config maps and secrets provide."""
     if files.config is not None:
         for path, text in files.config.files.items():
-            yield path, upload_digest(text.encode(), files.config.default_mode)
+            yield path, text.encode(), files.config.default_mode
     default_mode = files.projected.default_mode if files.projected is not None else 0
     sources: list[tuple[Any, Mapping[str, bytes]]] = [
         *((source, _values(lookup("ConfigMap", source.name))) for source in config_map_sources(files)),
@@ -84,7 +88,7 @@ def _digests(files: Volume, lookup: Lookup) -> Iterator[tuple[str, str]]:
         items = [(item.path, item.key, item.mode) for item in source.items] or [(key, key, 0) for key in values]
         for path, key, mode in items:
             if key in values:
-                yield path, upload_digest(values[key], mode or source.default_mode or default_mode)
+                yield path, values[key], mode or source.default_mode or default_mode
 
 
 def _values(config_map: ConfigMapSpec) -> dict[str, bytes]:

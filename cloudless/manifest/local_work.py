@@ -56,7 +56,7 @@ class DagImage:
 class Holds(StrEnum):
     """Classifies the content of a local path's Volume. The values are those of its annotation COMPOSE_CONTENT."""
 
-    DATA = "data"  # imported once
+    DATA = "data"  # imported once; only with `VolumeUpload.is_followed` does it get later edits
     MERGED = "merged"  # data that gets new and edited files at each apply, and loses only those deleted in git
     SETTINGS = "settings"  # mirrored at each apply
     NOTHING = "undecided"  # the path had no files
@@ -76,6 +76,7 @@ class VolumeUpload:
     owner: tuple[int, int] | None = None  # of settings: the `user:` that must be able to write them
     docker_volume: str = ""
     unfetched: frozenset[Path] = frozenset()  # git's stand-ins, which must not replace the volume's files
+    is_followed: bool = False  # of data: later edits reach the volume, because the user has not listed it as data
 
     @property
     def is_mirrored(self) -> bool:

@@ -69,7 +69,7 @@ def test_a_project_runs_and_keeps_its_data(container_fabric: LocalFabric, tmp_pa
         (tmp_path / "data/seed").write_text("edited")
         planned = ctl("plan", "-f", str(tmp_path)).stderr
         assert "does not get your version of db, which" in planned
-        assert "gets your version of seed, which the application has not changed" in planned
+        assert "gets your changes of seed" in planned
         deploy(2, {})
         assert run("the-store", "cat /data/db /data/seed") == "1rows\nedited"
         found = run("the-store", "echo $VERSION; cat /state/runs /data/new /cache/new /site/docs/a.txt")

@@ -36,6 +36,8 @@ PHOTO = random.Random(1).randbytes(300_000)  # too large for the control plane t
 SERVE = """mkdir -p /tmp/www/cgi-bin; cd /tmp/www
 printf '#!/bin/sh\\necho Content-Type: text/plain; echo; psql -h db -U postgres -Atc "table orders"' >cgi-bin/rows
 chmod +x cgi-bin/rows; exec busybox httpd -f -p 8080"""
+MIGRATE = """until psql -h db -U postgres -c 'create table if not exists runs ()'; do sleep 0.2; done
+psql -h db -U postgres -c 'insert into runs default values'"""
 PREPARE = """
 rm -rf /etc/systemd/system/*.wants /etc/resolv.conf; echo 'nameserver 127.0.0.1' >/etc/resolv.conf
 hostname home; echo home >/etc/hostname; echo '127.0.1.1 home' >>/etc/hosts
@@ -113,7 +115,7 @@ def new_machine(net: Underlay, name: str, directory: Path) -> Iterator[Home]:
             disk.unlink()
 
 
-def deploy(home: Home, files: Path) -> None:
+def deploy(home: Home, files: Path, pinned_to: str = "") -> None:
     """The image of `web` is referenced as `compose up` references one that it has built."""
     home.ctl("image import db.tar")
     home.ctl("image import web.tar")
@@ -122,9 +124,13 @@ def deploy(home: Home, files: Path) -> None:
     db = {"image": "test.local/postgres:15", "environment": ["POSTGRES_PASSWORD=x"], "volumes": [f"data:{DATA}"]}
     web = {"image": f"{BUILT_REGISTRY}/shop-web@{digest}", "command": ["sh", "-c", SERVE], "expose": [8080]}
     web |= {"environment": ["PGPASSWORD=x"], "volumes": ["cache:/cache"]}
+    db |= {"deploy": {"placement": {"constraints": [f"node.hostname == {pinned_to}"]}}} if pinned_to else {}
+    migrate = {"image": db["image"], "command": ["sh", "-c", MIGRATE], "environment": ["PGPASSWORD=x"]}
+    migrate |= {"depends_on": ["db"], "tmpfs": [DATA]}
+    web |= {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
     volumes = {"data": {}, "cache": {"x-cloudless": {"protection": "none"}}}
     (files / "compose.yaml").write_text(
-        json.dumps({"name": "shop", "services": {"db": db, "web": web}, "volumes": volumes})
+        json.dumps({"name": "shop", "services": {"db": db, "migrate": migrate, "web": web}, "volumes": volumes})
     )
     home.ctl("compose up -d --wait")
     insert = "create table orders as select 41 union select 42 order by 1"
@@ -187,6 +193,7 @@ def test_one_command_restores_a_destroyed_fabric(world: tuple[Underlay, External
         assert "has lost what was written after its snapshot to 'lost'" in said
         assert home.visit(ca, "ann").text.split() == ["41", "42"]
         assert home.visit(ca, "bob").status_code == 403
+        assert home.ctl("compose exec -T db psql -U postgres -Atc 'select count(*) from runs'").stdout == "1\n"
         home.ctl("bucket cp s3://photos/ restored --recursive")
         assert {each.name for each in (files / "restored").iterdir()} == {"first", "small"}
         assert (files / "restored/first").read_bytes() == PHOTO
@@ -273,7 +280,7 @@ def test_a_fabric_of_two_machines_returns_on_one_with_every_version_of_an_object
         peer.machine.run("sh", "-c", old.ctl("join peer --dedicated").stdout, timeout_s=300)
         old.ctl("wait node/peer --for ready")
         old.ctl("cordon home")
-        deploy(old, files)
+        deploy(old, files, pinned_to="peer")
         old.ctl("uncordon home")
         old.ctl("bucket create notes --versioning")
         for source, key in (("photo", "kept"), ("compose.yaml", "kept"), ("photo", "deleted")):
@@ -286,7 +293,7 @@ def test_a_fabric_of_two_machines_returns_on_one_with_every_version_of_an_object
 
     with new_machine(net, "new", tmp_path) as home:
         said = home.ctl(f"start --recover {target} --release release --skip-checks").stderr
-        assert "node/peer was lost" in said
+        assert ("node/peer was lost" in said, "shop-db runs on home, because node peer is gone" in said) == (True, True)
         assert history(home) == before
         assert home.ctl("compose exec -T db psql -U postgres -Atc 'select count(*) from orders'").stdout == "2\n"
 

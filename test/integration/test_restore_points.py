@@ -103,7 +103,8 @@ def test_an_app_returns_from_before_the_damage_with_its_size_protection_and_rule
         size = shop.inside(fabric, "head -c 300000 /dev/urandom > /data/photo; sync; cat /data/photo | wc -c")
         fabric.ctl("volume", "snapshot", "shop-data", "--name", "photo")
         flip(*packs("photo"), 100_000)
-        assert "is damaged" in fabric.ctl("cp", "snapshot/photo:/photo", str(tmp_path / "x"), check=False).stderr
+        extract = ("backup", "restore-files", "s3://backups", "photo", str(tmp_path / "x"), *s3.flags)
+        assert "is damaged" in fabric.ctl(*extract, check=False).stderr
         fabric.ctl("app", "restore", "shop", good["id"], "--yes")
         assert shop.inside(fabric, "cat /data/rows") == "good\n"
         names = (each["metadata"]["name"] for each in fabric.get("volumesnapshots"))

@@ -308,13 +308,52 @@ def test_a_second_checkout_deletes_only_settings_and_that_can_be_undone(
         raise FailedPrecondition("no room")
 
     monkeypatch.setattr(upload_snapshots, "take", no_room)
-    assert "it keeps index" in apply("third", {"other": bytes(MIB)}, ["/site"])
+    with pytest.raises(FailedPrecondition, match="would delete index, large"):
+        apply("third", {"other": bytes(MIB)}, ["/site"])
     with pytest.raises(FailedPrecondition, match="would replace index"):
         apply("third", {"index": b"stale"}, ["/site"])
     assert files(site)["index"] == files(uploads)["index"] == b"new"
     for volume, snapshot in undo:
         fabric.ctl("volume", "restore", volume, snapshot, "--yes")
         assert files(volume) == old
+
+
+def test_edits_reach_every_mounted_directory_and_are_merged_by_line(fabric: LocalFabric, tmp_path: Path) -> None:
+    """`data` is small, `site` has many files, and `cms` is imported, because it has a database."""
+    names = ("data", "site", "cms")
+    (tmp_path / "site/node_modules").mkdir(parents=True)
+    for number in range(2100):
+        (tmp_path / f"site/node_modules/{number}.js").write_text(str(number))
+
+    def write(files: dict[str, bytes], into: tuple[str, ...] = names) -> None:
+        for path, content in ((tmp_path / name / file, data) for name in into for file, data in files.items()):
+            path.parent.mkdir(exist_ok=True)
+            path.write_bytes(content)
+
+    write({"app.ini": b"title=first\r\n", "index.html": b"first"})
+    write({"rows.db": bytes(MIB), "index.bin": b"\0index"}, ("cms",))
+    up = (
+        "compose",
+        "-f",
+        project(tmp_path, {"volumes": [f"./{name}:/{name}" for name in names]}),
+        "up",
+        "-d",
+        "--wait",
+    )
+    assert "cms; nothing was applied" in fabric.ctl(*up, check=False).stderr
+    fabric.ctl("apply", *up[1:3], "--wait")
+    fabric.ctl(*up)
+    shell(fabric, "for each in data site cms; do echo key=own >>/$each/app.ini; done; echo more >>/cms/rows.db")
+
+    write({"app.ini": b"title=second\r\n", "index.html": b"second"})
+    assert "warning" not in fabric.ctl(*up).stderr
+    seen = shell(fabric, "for each in data site cms; do cat /$each/app.ini /$each/index.html; echo; done")
+    assert seen.split() == ["title=second", "key=own", "second"] * 3
+
+    write({"rows.db": b"\0local", "index.bin": b"\0local"}, ("cms",))
+    assert "could damage a database" in fabric.ctl(*up, check=False).stderr
+    assert shell(fabric, "cat /cms/index.bin") == "\0index"
+    fabric.ctl("delete", "app", "shop")
 
 
 @pytest.mark.soak

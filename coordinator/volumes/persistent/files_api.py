@@ -30,7 +30,19 @@ def has_copies(volume: PersistentVolume) -> bool:
 async def compare(
     hub: SessionHub, volume: PersistentVolume, files: session_pb2.FileComparison, *, timeout_s: float = ANSWER_S
 ) -> session_pb2.ComparedFiles:
-    """Asks the volume's node to compare these files with its own, and returns its report. Raises CloudlessError."""
+    """Asks the volume's node to compare these files with its own, and returns its report. The node gets the texts only
+    of the files that the application has changed too. Raises CloudlessError."""
+    asked = session_pb2.FileComparison()
+    asked.CopyFrom(files)
+    asked.ClearField("texts")
+    report = await _ask(hub, volume, asked, timeout_s)
+    asked.texts.update({name: files.texts[name] for name in report.kept if name in files.texts})
+    return await _ask(hub, volume, asked, timeout_s) if asked.texts else report
+
+
+async def _ask(
+    hub: SessionHub, volume: PersistentVolume, files: session_pb2.FileComparison, timeout_s: float
+) -> session_pb2.ComparedFiles:
     node_id = volume.status.node_id
     # An agent that cannot compare sends this path instead, so it names one file.
     path = f"/{min(files.digests, default='none')}"

@@ -192,13 +192,13 @@ def _settings(target: pb.OffsiteTarget) -> dict[str, str]:
 def _await_present(app: App, timeout_ms: int, *, is_new: bool) -> pb.GetOffsiteStatusResponse:
     """Waits until the target has the data as it is now. A target that `is_new` gets that without a request."""
     if not is_new:
+        copies.read_back(app)  # first, so that no snapshot builds on one that the bucket has lost
         try:
             _, failures = copies.take(app, Query(all_namespaces=True), timeout_ms, scheduled_only=True)
         except PermissionDenied as error:
             app.note(f"note: no snapshot was taken now, so the latest writes may have no copy: {error.message}")
         else:
             copies.refuse_incomplete(app, failures)
-        copies.read_back(app)
     return copies.await_target(app, timeout_ms)
 
 

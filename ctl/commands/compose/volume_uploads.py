@@ -1,5 +1,5 @@
 """Fills the volumes of a Compose project from this machine before its workloads are applied: imports data once, and
-sends the changes of other directories each time. `apply` and `compose up` both call `upload_all`."""
+sends the changes of directories each time. `apply` and `compose up` both call `upload_all`."""
 
 import shlex
 from collections.abc import Sequence
@@ -27,6 +27,7 @@ from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.manifest.local_work import Holds, VolumeUpload
 from cloudless.resources.volume.differences import differing
 from cloudless.resources.volume.manifest import VolumeManifest
+from cloudless.resources.volume.model import NO_PROTECTION
 from cloudless.wording import listed
 
 if TYPE_CHECKING:
@@ -64,6 +65,8 @@ def upload_all(app: App, parsed: Parsed, *, timeout_ms: int, choice: Choice = Ch
     for upload in parsed.uploads:
         if upload.holds is not Holds.DATA:
             work.send_changes(upload)
+        elif upload.is_followed:
+            work.follow_import(upload)
     work.place_linked()
     return work.has_changed_files
 
@@ -71,10 +74,14 @@ def upload_all(app: App, parsed: Parsed, *, timeout_ms: int, choice: Choice = Ch
 def preview(app: App, parsed: Parsed) -> bool:
     """Names the files that `upload_all` would delete or replace, and returns whether it would change any."""
     changes_files = False
-    for upload in (item for item in parsed.uploads if item.is_mirrored):
+    for upload in (
+        item for item in parsed.uploads if item.is_mirrored or (item.holds is Holds.DATA and item.is_followed)
+    ):
         target = Target(app, upload.namespace, upload.volume, timeout_ms=0)
         try:
             if (volume := target.get()) is None or not volume.status.node_id or target.state() is None:
+                continue
+            if upload.holds is Holds.DATA and TOP not in mirror.copied_to(target):
                 continue
             listing = mirror.listing_of(upload.directory, upload.owner, upload.unfetched)
             plan = mirror.plan(target, listing, upload.directory, deletes=upload.holds is Holds.SETTINGS)
@@ -88,6 +95,9 @@ def preview(app: App, parsed: Parsed) -> bool:
             app.note(f"warning: would delete in volume/{upload.volume}: {table.safe(listed(deleted, _NAMED_MAX))}")
         if plan.replaced and not upload.is_small:  # else `deploy.mounted_files` names them
             app.note(f"note: would replace in volume/{upload.volume}: {table.safe(listed(plan.replaced, _NAMED_MAX))}")
+        if upload.holds is Holds.DATA:
+            _refuse_mixing(upload, plan)
+            continue
         _note_differences(app, upload, plan, [name for name in plan.missing if name not in deleted])
     return changes_files
 
@@ -257,9 +267,10 @@ class _Uploads:
         if upload.holds is Holds.NOTHING and not is_new:
             return
         listing = mirror.listing_of(upload.directory, upload.owner, upload.unfetched)
+        is_declined = is_new and self._choice.imports is False and upload.holds is Holds.MERGED and not upload.is_small
         size_bytes = sum(item.entry.size for item in listing.items.values() if item.entry)
         try:
-            volume = self._place(upload, holds=False, size_bytes=size_bytes)
+            volume = self._place(upload, holds=False, size_bytes=0 if is_declined else size_bytes)
             state = target.state()
         except CloudlessError as error:
             if not upload.is_small:
@@ -271,10 +282,14 @@ class _Uploads:
             if not upload.is_small:
                 raise importer.outdated(target)
             return
+        if is_declined:
+            self._app.note(f"note: volume/{upload.volume} starts empty, and {upload.source} is not imported")
+            mirror.adopt(target, listing)
+            return
         plan = mirror.plan(
             target, listing, upload.directory, deletes=upload.holds is Holds.SETTINGS, asks_git=upload.is_mirrored
         )
-        changes, snapshot = self._undoable(upload, plan)
+        changes, snapshot = plan.changes, self._snapshot_before(upload, plan, volume)
         changed = [name for name, _ in changes]  # any of them may be lost, unless the node says otherwise
         try:
             if upload.holds is Holds.UNRECORDED and not is_new:  # a database may be running, so it waits for `copyFrom`
@@ -294,37 +309,58 @@ class _Uploads:
         if not upload.is_small:  # else the translator has warned, and the workloads change
             transfer.note_left_out(self._app, listing.report)
             if changed and volume.status.epoch:
-                if others := table.safe(listed([name for name in changed if name not in named])):
-                    self._app.note(f"note: volume/{upload.volume} follows your change of {others}")
-                self._restart_users(upload)
+                self._restart_users(upload, [name for name in changed if name not in named])
 
-    def _undoable(self, upload: VolumeUpload, plan: mirror.Plan) -> tuple[list[tuple[str, mirror.Item]], str]:
-        """Keeps a copy of what the volume may lose. Returns the changes that may be made, and the snapshot, if any."""
-        target, lost = self._target(upload), [*plan.deleted, *plan.replaced]
-        deleted, replaced = (table.safe(listed(names, _NAMED_MAX)) for names in (plan.deleted, plan.replaced))
-        if not lost or (not (deleted and upload.holds is Holds.SETTINGS) and self._carried(upload).issuperset(lost)):
-            return plan.changes, ""
+    def follow_import(self, upload: VolumeUpload) -> None:
+        """Sends the changes of a directory since it was imported. The first call only notes its files on the node."""
+        target, listing = self._target(upload), mirror.listing_of(upload.directory, unfetched=upload.unfetched)
+        if not listing.items:
+            return
         try:
-            snapshot = upload_snapshots.take(target, deletes=bool(deleted))
+            volume = self._place(upload, holds=False) if self._is_unplaced(upload) else target.get()
+            if volume is None or (state := target.state()) is None or state.importing:
+                return
+            if TOP not in mirror.copied_to(target):
+                mirror.adopt(target, listing)
+                return
+        except CloudlessError as error:  # as while its node is away, when none of its services could start either
+            self._app.note(f"warning: changes of {upload.source} wait for the next deployment: {error.message}")
+            return
+        plan = mirror.plan(target, listing, upload.directory, deletes=False)
+        _refuse_mixing(upload, plan)
+        snapshot, changed = self._snapshot_before(upload, plan, volume), [name for name, _ in plan.changes]
+        try:
+            changed, _ = mirror.send(target, [change for change in plan.changes if change[0] != TOP])
+        finally:
+            named = self._note_losses(upload, plan, set(changed), snapshot)
+        if kept := table.safe(listed(plan.newly_kept)):
+            self._app.note(f"warning: volume/{upload.volume} keeps the app's version of {kept}; `cp` replaces a file")
+        if changed and volume.status.epoch:
+            self.has_changed_files = True
+            self._restart_users(upload, [name for name in changed if name not in named])
+
+    def _is_unplaced(self, upload: VolumeUpload) -> bool:
+        return (volume := self._target(upload).get()) is None or not volume.status.node_id
+
+    def _snapshot_before(self, upload: VolumeUpload, plan: mirror.Plan, volume: volume_pb2.PersistentVolume) -> str:
+        """Keeps a copy of what the volume may lose, and returns the snapshot's name; empty if it needs none."""
+        lost = [*plan.deleted, *plan.replaced]
+        is_mirrored_deletion = bool(plan.deleted) and upload.holds is Holds.SETTINGS
+        if not lost or (not is_mirrored_deletion and self._carried(upload).issuperset(lost)):
+            return ""
+        try:
+            return upload_snapshots.take(self._target(upload), deletes=bool(plan.deleted))
         except CloudlessError as error:
-            if upload.holds is not Holds.SETTINGS and replaced:
-                raise FailedPrecondition(
-                    f"{upload.at}: your files would replace {replaced} in volume/{upload.volume}, "
-                    "and no copy can be kept: "
-                    f"{error.message}; no workload was applied",
-                    reason="UploadNotUndoable",
-                    remedy="fix that, or list the mount under x-cloudless.settings to replace them anyway, or under "
-                    "x-cloudless.data to keep them",
-                ) from None
-            effects = [f"it keeps {deleted}"] if deleted else []
-            if replaced:
-                effects.append(f"replacing {replaced} is final")
-            self._app.note(
-                f"warning: volume/{upload.volume} has no snapshot, so {' and '.join(effects)}: {error.message}"
-            )
-            staying = {name for name, item in plan.changes if item.entry is None}
-            return [change for change in plan.changes if change[0] not in staying], ""
-        return plan.changes, snapshot
+            if self._volumes.get((upload.namespace, upload.volume), volume).spec.protection == NO_PROTECTION:
+                return ""
+            effects = ("delete", plan.deleted), ("replace", plan.replaced)
+            losses = " and ".join(f"{verb} {table.safe(listed(names, _NAMED_MAX))}" for verb, names in effects if names)
+            raise FailedPrecondition(
+                f"{upload.at}: your files would {losses} in volume/{upload.volume}, and no copy can be kept: "
+                f"{error.message}; no workload was applied",
+                reason="UploadNotUndoable",
+                remedy="fix that; if it needs no copy, give its mount `protection: none` in x-cloudless.volumes",
+            ) from None
 
     def _note_losses(self, upload: VolumeUpload, plan: mirror.Plan, changed: set[str], snapshot: str) -> set[str]:
         """Names and returns the files that the node has deleted or replaced, and says how to get them back."""
@@ -332,7 +368,7 @@ class _Uploads:
         overwritten = [name for name in plan.replaced if name in changed and snapshot]
         deleted, replaced = (table.safe(listed(names, _NAMED_MAX)) for names in (gone, overwritten))
         if deleted and upload.holds is not Holds.SETTINGS:
-            undo = "" if snapshot else "; `cloudlessctl app rollback` undoes that"
+            undo = "" if snapshot or not upload.is_small else "; `cloudlessctl app rollback` undoes that"
             self._app.note(f"note: deleting from volume/{upload.volume} what you deleted in git: {deleted}{undo}")
         elif deleted:
             self._app.note(f"warning: deleting from volume/{upload.volume} what has left {upload.source}: {deleted}")
@@ -355,8 +391,11 @@ class _Uploads:
                 carried.update(item.path for source in (*files.config_maps, *files.secrets) for item in source.items)
         return carried
 
-    def _restart_users(self, upload: VolumeUpload) -> None:
-        """Restarts the project's running workloads that mount the volume. Unlike a rollout, this keeps their images."""
+    def _restart_users(self, upload: VolumeUpload, unnamed: Sequence[str]) -> None:
+        """Restarts the project's running workloads that mount the volume. Unlike a rollout, this keeps their images.
+        `unnamed` are the changed files that no note has named yet."""
+        if unnamed:
+            self._app.note(f"note: volume/{upload.volume} follows your change of {table.safe(listed(unnamed))}")
         applied = {manifest.key for manifest in self._parsed.manifests}
         for workload in list_workloads(self._app, upload.namespace):
             name = workload.metadata.name
@@ -407,6 +446,20 @@ class _Uploads:
                     target.ready()
                     self._placed[key] = self._placed[placed]
                     pending.append(key)
+
+
+def _refuse_mixing(upload: VolumeUpload, plan: mirror.Plan) -> None:
+    """Raises FailedPrecondition if the volume would get some binary files of a directory that a program has written,
+    and not others. They may be those of one database, which has run on both machines."""
+    arriving = (item for name, item in plan.changes if name not in plan.kept and item.entry and item.entry.size)
+    if plan.kept and any(mirror.text_of(item) is None for item in arriving):
+        raise FailedPrecondition(
+            f"{upload.at}: {table.safe(listed(plan.kept))} has changed both in {upload.source} and in "
+            f"volume/{upload.volume}, so copying your other changes could damage a database; no workload was applied",
+            reason="DataDiverged",
+            remedy="to ignore the local copy from now on, list the mount under x-cloudless.data; to replace the "
+            f"volume's files, stop its services and run `{_import_command(upload)} --replace`",
+        )
 
 
 def _is_external(volume: volume_pb2.PersistentVolume | None) -> bool:

@@ -1,5 +1,6 @@
 """Sends what has changed in a local directory of settings to its volume. The node decides what it may replace."""
 
+import contextlib
 import json
 import os
 import stat
@@ -22,6 +23,7 @@ from cloudless.manifest.local_work import PLACEHOLDERS
 
 _BATCH_ENTRIES: Final = 2_000
 _BATCH_BYTES: Final = 256 * 2**20
+_TEXTS_BYTES_MAX: Final = 2**20  # in one comparison
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,12 +128,36 @@ class Plan:
     replaced: list[str]
     newly_kept: list[str]  # the application has changed them, and this version was not withheld before
     missing: list[str]  # the files that were copied, and that the source lacks
+    kept: list[str]  # all that the application has changed, and that cannot be merged
+
+
+def copied_to(target: Target) -> dict[str, str]:
+    """Returns the digest of each entry's last copy in the volume, by path. Raises CloudlessError."""
+    call = transfer.CopyCall(target.app, target.start(mirror={}))
+    return dict(json.loads(target.repeated(lambda: b"".join(call.received()))))
+
+
+def adopt(target: Target, listing: Listing) -> None:
+    """Has the node take the listing for the volume's last copy, without any file. Raises CloudlessError."""
+    entries = [(name, Item(item.digest)) for name, item in listing.items.items() if name != digests.TOP]
+    for batch in batches([*entries, (digests.TOP, Item(digests.DIRECTORY))]):  # the top is last, and marks the end
+        step(
+            target, action=session_pb2.MIRROR_ACTION_ADOPT, digests={name: item.digest for name, item in batch.items()}
+        )
+
+
+def text_of(item: Item) -> bytes | None:
+    """Returns the content of a file whose edits could be merged by line; None for any other entry."""
+    if item.entry is None or item.entry.kind is not Kind.FILE or item.entry.size > digests.MERGED_BYTES_MAX:
+        return None
+    with contextlib.suppress(OSError):
+        return content if digests.is_mergeable(content := Path(item.entry.path).read_bytes()) else None
+    return None
 
 
 def plan(target: Target, listing: Listing, directory: Path, *, deletes: bool, asks_git: bool = True) -> Plan:
     """Compares the listing with the volume, and returns the changes to make. Changes nothing. Raises CloudlessError."""
-    call = transfer.CopyCall(target.app, target.start(mirror={}))
-    copied = json.loads(target.repeated(lambda: b"".join(call.received())))
+    copied = copied_to(target)
     if listing.gone(copied):
         listing.unknown |= git_history.outside_checkout(directory)
     missing = sorted(name for name in listing.gone(copied) if copied[name] != digests.DIRECTORY)
@@ -144,19 +170,31 @@ def plan(target: Target, listing: Listing, directory: Path, *, deletes: bool, as
     deleted = sorted(
         name for name, item in changes if item.digest == digests.DELETED and copied[name] != digests.DIRECTORY
     )
-    replaced, newly_kept = list[str](), list[str]()
+    replaced, newly_kept, kept = list[str](), list[str](), list[str]()
     for batch in batches([(name, item) for name, item in changes if item.entry and name != digests.TOP and copied]):
-        start = target.start(
-            compare={
-                "digests": {name: item.digest for name, item in batch.items()},
-                "deleted": deleted[:_BATCH_ENTRIES],
-            }
-        )
-        report = target.repeated(partial(transfer.query, target.app, start))
-        replaced += batch if report is None else report.compared.replaced
-        if report is not None:
-            newly_kept += report.compared.newly_kept if report.compared.knows_news else report.compared.kept
-    return Plan(changes, deleted, replaced, newly_kept, missing)
+        if (report := _compared(target, batch, deleted[:_BATCH_ENTRIES])) is None:
+            replaced += batch
+        else:
+            replaced += report.replaced
+            kept += report.kept
+            newly_kept += report.newly_kept if report.knows_news else report.kept
+    return Plan(changes, deleted, replaced, newly_kept, missing, kept)
+
+
+def _compared(target: Target, batch: Mapping[str, Item], deleted: Sequence[str]) -> Any | None:
+    """Returns the node's `ComparedFiles`, or None if it cannot compare. It gets the texts only of the files that the
+    application has changed too."""
+    asked = session_pb2.FileComparison(digests={name: item.digest for name, item in batch.items()}, deleted=deleted)
+    if (report := target.repeated(partial(transfer.query, target.app, target.start(compare=asked)))) is None:
+        return None
+    left_bytes = _TEXTS_BYTES_MAX
+    for name in report.compared.kept:
+        if (text := text_of(batch[name])) is not None and len(text) <= left_bytes:
+            asked.texts[name] = text
+            left_bytes -= len(text)
+    if asked.texts:
+        report = target.repeated(partial(transfer.query, target.app, target.start(compare=asked)))
+    return report and report.compared
 
 
 def deletable(target: Target, names: Sequence[str], *, known_to_stay: Collection[str]) -> list[str]:

@@ -174,3 +174,17 @@ def test_a_clone_with_only_placeholders_or_git_stand_ins_removes_nothing(pair: P
     pair.mirror({}, client.listing_of(pair.source, unfetched={pair.source / "logo", pair.source / "theme"}))
     pair.mirror({"logo": None, "page": None})
     assert pair.files() == before | {"page": "1"}
+
+
+def test_the_edits_of_a_text_file_are_merged_with_those_of_the_application(pair: Pair) -> None:
+    pair.mirror({"app.ini": "title=1\n"})
+    pair.edit({"app.ini": "title=1\nkey=own\n"}, pair.data)
+    for title in ("title=2\n", "title=3\n"):
+        assert (pair.mirror({"app.ini": title}), pair.files()) == ([], {"app.ini": f"{title}key=own\n"})
+
+
+def test_only_the_edits_since_an_adoption_follow(pair: Pair) -> None:
+    pair.edit({"stale": "old", "deleted by the app": "1", "page": "1"})
+    pair.edit({"stale": "newer", "page": "1"}, pair.data)
+    node.adopt(pair.data, {name: item.digest for name, item in client.listing_of(pair.source).items.items()})
+    assert (pair.mirror({"page": "2"}), pair.files()) == ([], {"stale": "newer", "page": "2"})

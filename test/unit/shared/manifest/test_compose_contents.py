@@ -15,7 +15,7 @@ import pytest
 from cloudless.core.syntax.labels import COMPOSE_CONTENT
 from cloudless.core.translated.compose_settings import ComposeSettings
 from cloudless.manifest import Parsed, Source, parse
-from cloudless.manifest.foreign.compose.storage.contents import SETTINGS_FILES_MAX
+from cloudless.manifest.foreign.compose.storage.contents import EXAMINED_MAX
 from cloudless.manifest.workstation import Workstation
 from cloudless.resources.volume.manifest import VolumeManifest
 
@@ -36,7 +36,7 @@ class Machine(Workstation):
         if directory.name == "locked":
             raise PermissionError(13, "Permission denied", str(directory))
         for number in count() if directory.name == "endless" else ():
-            assert number <= SETTINGS_FILES_MAX
+            assert number <= EXAMINED_MAX
             yield directory / str(number), (directory / "a").stat()
         yield from Workstation.files_below(self, directory)
 
@@ -82,8 +82,9 @@ LARGE_MERGED, MERGED = ("merged", ["merged"], False), ("merged", ["merged"], Tru
         ("conf:/c", "a", LARGE, LARGE_MERGED),
         ("data:/c:ro", "a.db", LARGE, LARGE_SETTINGS),
         ("endless:/c:ro", "a", "1", LARGE_SETTINGS),
-        ("endless:/c", "a", "1", DATA),
-        ("pgdata:/c", "a", "1", DATA),
+        ("endless:/c", "a", "1", LARGE_MERGED),
+        ("data:/c", "a", "1", MERGED),
+        ("pgdata:/c", "PG_VERSION", "1", DATA),
         ("conf:/c", "db.sqlite3", "1", DATA),
         ("private:/c", "a", "1", DATA),
         ("locked:/c", "a", "1", DATA),
@@ -96,6 +97,12 @@ LARGE_MERGED, MERGED = ("merged", ["merged"], False), ("merged", ["merged"], Tru
 )
 def test_the_rule(tmp_path: Path, mount: str, file: str, text: str, wanted: object) -> None:
     assert outcome(read(tmp_path, mount, file, text, command="up")) == wanted
+
+
+def test_imported_data_gets_later_edits_unless_the_file_lists_it_as_data(tmp_path: Path) -> None:
+    for own, is_followed in (({}, True), ({"data": ["/c"]}, False)):
+        (upload,) = read(tmp_path, "site:/c", "a.db", "1", command="up", recorded="data", **own).uploads
+        assert (upload.holds, upload.is_followed) == ("data", is_followed)
 
 
 def test_the_first_answer_stays_until_the_file_states_another(tmp_path: Path) -> None:
@@ -122,7 +129,7 @@ def test_a_large_directory_that_an_earlier_release_copied_once_is_not_mirrored(t
 
 
 def test_apply_follows_a_small_data_directory_without_deletions(tmp_path: Path) -> None:
-    assert outcome(read(tmp_path, "data:/c", "a", "1", command="apply")) == ("", [""], True)
+    assert outcome(read(tmp_path, "data:/c", "a.db", "1", command="apply")) == ("", [""], True)
     assert outcome(read(tmp_path, "data:/c", "a", "1", command="offline")) == ("", [], True)
 
 

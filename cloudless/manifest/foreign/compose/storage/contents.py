@@ -1,7 +1,7 @@
 """Decides whether a mounted local path holds data or settings. Only settings lose every file that leaves their source.
 
-A path is settings only if the user says so, with `:ro` or in `x-cloudless`. The first entries of any other directory
-decide merely whether later edits are merged into it. That answer is recorded on the Volume, and stays.
+A path is settings only if the user says so, with `:ro` or in `x-cloudless`. Every other directory gets the user's
+edits, whatever its name or size. One that a program has written is imported first, as the Volume then records.
 """
 
 from __future__ import annotations
@@ -23,11 +23,9 @@ from cloudless.manifest.foreign.compose.project import Project
 from cloudless.manifest.foreign.compose.storage import uploads
 from cloudless.manifest.local_work import Holds
 
-SETTINGS_FILES_MAX: Final = 2_000  # of a writable directory, when it is first applied
-SETTINGS_BYTES_MAX: Final = 100 * 2**20
+EXAMINED_MAX: Final = 2_000  # entries of a directory
 DECIDED: Final = (Holds.DATA, Holds.MERGED, Holds.SETTINGS)
 
-_DATA_DIRECTORY: Final = re.compile(r"(data|db|database)$", re.IGNORECASE)
 _DATABASE: Final = re.compile(r"\.(db|sqlite3?|duckdb|rdb|aof|wt)$|^(PG_VERSION|ibdata1)$")
 
 
@@ -56,16 +54,15 @@ def content_of(project: Project, path: Path, status: os.stat_result | None) -> C
     is_directory = status is not None and stat.S_ISDIR(status.st_mode)
     below = project.workstation.files_below(path) if is_directory else [(path, status)] if status else []
     entries, skipped = list[tuple[Path, os.stat_result]](), []
-    for entry, own in islice(below, SETTINGS_FILES_MAX + 1):
+    for entry, own in islice(below, EXAMINED_MAX + 1):
         if own is None or not entry.name.isprintable() or entry.name.startswith(".."):
             skipped.append(entry)
         else:
             entries.append((entry, own))
     size_bytes = sum(own.st_size for _, own in entries)
-    if len(entries) + len(skipped) > SETTINGS_FILES_MAX or size_bytes > SETTINGS_BYTES_MAX:
-        return Content(None, sign=f"it has more than {SETTINGS_FILES_MAX:,} files or {SETTINGS_BYTES_MAX >> 20} MiB")
     content = Content(None, skipped, _sign(project, [(path, status), *entries]) if status else "")
-    if len(entries) > uploads.FILES_MAX or size_bytes > uploads.BYTES_MAX:
+    is_partial = len(entries) + len(skipped) > EXAMINED_MAX
+    if is_partial or len(entries) > uploads.FILES_MAX or size_bytes > uploads.BYTES_MAX:
         return content
     base, read = (path, project.workstation.read_entry) if is_directory else (path.parent, project.workstation.read)
     files = [
@@ -76,12 +73,12 @@ def content_of(project: Project, path: Path, status: os.stat_result | None) -> C
 
 
 def _sign(project: Project, entries: list[tuple[Path, os.stat_result]]) -> str:
-    """Returns why the entries look like data rather than settings, or "" if they do not."""
+    """Returns what shows that a program has written the entries, or ""."""
     if database := next((path.name for path, _ in entries if _DATABASE.search(path.name)), ""):
         return f"it has {database[:60]}"
     if other := [status.st_uid for _, status in entries if is_foreign(project, status)]:
         return f"user {other[0]} owns files in it"
-    return "of its name" if _DATA_DIRECTORY.search(entries[0][0].name) else ""
+    return ""
 
 
 def is_foreign(project: Project, status: os.stat_result) -> bool:
