@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
+from typing import Final
 
 from cloudless.changes.change import Change, Key, Resource, Stored
-from cloudless.changes.finding import Finding, Reason
+from cloudless.changes.finding import Finding, Level, Reason
 from cloudless.changes.links import LABEL, UNOWNED, selected_by
 from cloudless.changes.properties import Breach, broken
 from cloudless.core.ordinals import ORDINAL_LABELS
 from cloudless.core.spec import Metadata, WorkloadType
 from cloudless.core.syntax.label_matching import replica_labels
 from cloudless.core.syntax.labels import APP, DOMAIN
+
+_NO_REPLICAS: Final = "has no replicas"
 
 
 def findings(change: Change) -> Iterator[Finding]:
@@ -25,10 +29,21 @@ def findings(change: Change) -> Iterator[Finding]:
         ingress = change.after((finding.kind, finding.namespace, finding.name))
         app = change.after(("App", finding.namespace, ingress.app)) if ingress and ingress.app else None
         if change.intent.app is not None and ingress is not None and ingress.app == change.intent.app.name:
-            yield from () if change.intent.removes_app else [finding]
+            yield from () if change.intent.removes_app else [_judged(change, finding)]
         elif not (ingress and ingress.app) or (app is not None and app.spec.history):
             yield finding
     yield from broken(change, services_reach, around)
+
+
+def _judged(change: Change, finding: Finding) -> Finding:
+    """Refuses a deployment that takes the service or the port from a route that answers. To scale it to zero is a stop
+    that the user has asked for."""
+    intent, had_route = change.intent, change.before.get((finding.kind, finding.namespace, finding.name)) is not None
+    if intent.accepts_loss or intent.is_rollback or not had_route or finding.message.endswith(_NO_REPLICAS):
+        return finding
+    return replace(
+        finding, level=Level.REFUSAL.value, message=finding.message.replace(" gets no ", " would get no ", 1)
+    )
 
 
 def _stays_reachable(change: Change, key: Key) -> bool:
@@ -115,7 +130,7 @@ def _dead_end(state: Stored, key: Key, port: str) -> str:
     specs = [workload.spec for workload in behind(state, service)]
     if any(spec.replicas or spec.type is not WorkloadType.SERVICE for spec in specs):
         return ""
-    return f"{service} has no replicas" if specs else f"{service} selects no workload"
+    return f"{service} {_NO_REPLICAS}" if specs else f"{service} selects no workload"
 
 
 def services_reach(state: Stored, around: Collection[Key]) -> Iterator[Breach]:

@@ -3,6 +3,7 @@ empty one looks as if it had lost its data, and then writes new data that cannot
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -37,6 +38,7 @@ class _Data(NamedTuple):
 class _Mount(NamedTuple):
     name: str
     data: _Data | None  # None: it holds nothing that outlasts a replica
+    is_written: bool = False
 
 
 def with_location(stored: VolumeSpec, wanted: VolumeSpec, *, is_claim: bool = False) -> VolumeSpec:
@@ -68,7 +70,9 @@ def findings(change: Change) -> Iterator[Finding]:
         elif left.kind == "Bucket" or (
             left.kind == "Volume" and name not in named and not _users(change.result, left.key)
         ):
-            yield left.finding(Reason.DATA_DETACHED, f"{left} leaves the source, and is kept with its data")
+            yield left.finding(
+                Reason.DATA_DETACHED, f"{left} is no longer used, and is kept with its data", level=Level.NOTE
+            )
     yield from _shared(change)
     for claim in change.puts("Volume"):
         bound = claim.metadata.annotations.get(PERSISTENT_VOLUME)
@@ -90,7 +94,7 @@ def _mounts(workload: Resource | None) -> dict[tuple[str, str], _Mount]:
             elif volume.host_path is not None:
                 data = _Data("", f"{volume.host_path.path}/{below}" if below else volume.host_path.path)
             is_data = data is not None and bool(data.volume or not mount.read_only)
-            found[container.name, mount.mount_path] = _Mount(mount.name, data if is_data else None)
+            found[container.name, mount.mount_path] = _Mount(mount.name, data if is_data else None, not mount.read_only)
     return found
 
 
@@ -109,27 +113,46 @@ def _users(state: Stored, volume: Key) -> list[Resource]:
 def _detached(change: Change, old: Resource, new: Resource | None) -> Iterator[tuple[_Data, Finding]]:
     """Yields the data that a workload no longer mounts, with a finding for each. A volume may move to another path or
     service, as long as no other data takes its place."""
-    now, intent = _mounts(new), change.intent
-    for place, (name, data) in _mounts(old).items():
+    now = _mounts(new)
+    for place, (name, data, is_written) in _mounts(old).items():
         after = now.get(place, _Mount("", None))
         if data is None or after.data == data:
             continue
         if (shifted := _shifted(old, place, data, now)) is not None:
-            yield data, shifted
+            yield data, _refused(change, shifted) if is_written else shifted
             continue
         # The user never named the Volume of a local path, and would not notice that an edit elsewhere changes it.
         is_unnoticed = any(name.startswith(k) and after.name.startswith(v) for k, v in _SAME_SOURCE.items())
         if after.data is None and not is_unnoticed and (not data.volume or _has_moved(change, old, data)):
             continue
-        if new is None:
+        is_renamed = new is None and _has_successor(change, old)
+        if is_renamed:
+            message = f"the successor of {old} does not get {data}, which has the data of {place[1]} and is kept"
+        elif new is None:
             message = f"{data} has the data of {place[1]} of the orphan {old}, and is kept"
         else:
             message = f"{old} no longer mounts {data}, which has the data of {place[1]} and is kept"
             message += f": {place[1]} gets {after.data} instead" if after.data else ""
-        remedy, level = _remedy(old, data), Level.WARNING
-        if is_unnoticed and not (intent.accepts_loss or intent.is_rollback or intent.is_edit):
-            remedy, level = f"{remedy}; to continue without it, add --erase-data", Level.REFUSAL
-        yield data, old.finding(Reason.DATA_DETACHED, message, remedy, level)
+        finding = old.finding(Reason.DATA_DETACHED, message, _remedy(old, data), Level.NOTE)
+        # Whoever removes a mount or a service knows that its data is no longer used.
+        is_replaced = after.data is not None or is_renamed
+        yield data, _refused(change, finding) if is_unnoticed or (is_written and is_replaced) else finding
+
+
+def _refused(change: Change, finding: Finding) -> Finding:
+    """Refuses to run a program on other data than before, unless the user has chosen that."""
+    intent = change.intent
+    if intent.accepts_loss or intent.is_rollback or intent.is_edit:
+        return dataclasses.replace(finding, level=Level.WARNING.value)
+    remedy = f"{finding.remedy}; to continue without it, add --erase-data"
+    return dataclasses.replace(finding, level=Level.REFUSAL.value, remedy=remedy)
+
+
+def _has_successor(change: Change, removed: Resource) -> bool:
+    """Returns whether the change creates a workload that runs the same programs, as when a service is renamed."""
+    programs = set(map(program_of, removed.spec.containers))
+    created = (new for new in change.puts("Workload") if change.before.get(new.key) is None)
+    return any(programs == set(map(program_of, new.spec.containers)) for new in created)
 
 
 def _shifted(old: Resource, place: tuple[str, str], data: _Data, now: dict[tuple[str, str], _Mount]) -> Finding | None:
@@ -193,7 +216,10 @@ def _check_renamed_service(change: Change, orphan: Resource) -> Iterator[Finding
         else:
             continue
         remedy = f"if you renamed the service: cloudlessctl -n {namespace} delete {orphan} service/{name}"
-        yield orphan.finding(reason, f"{orphan} is not in these files and stays, and {effect}", remedy)
+        finding = orphan.finding(reason, f"{orphan} is not in these files and stays, and {effect}", remedy)
+        if reason is Reason.DATA_DETACHED:
+            finding = _refused(change, dataclasses.replace(finding, remedy=_remedy(orphan, _Data(min(volumes), ""))))
+        yield finding
         return
 
 

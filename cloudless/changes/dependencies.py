@@ -13,6 +13,7 @@ from cloudless.changes.properties import Breach, broken
 from cloudless.core.containers import references
 from cloudless.core.rules.file import path_parts
 from cloudless.core.rules.image import references_of
+from cloudless.core.sleep import SLEEP_AFTER
 from cloudless.core.spec import (
     ConfigMapKeyReference,
     ConfigMapVolume,
@@ -88,9 +89,13 @@ def findings(change: Change) -> Iterator[Finding]:
     """Yields findings about workloads, restarts and backups that would lack a dependency."""
     # A commit needs no approval for these, because it is tried again until it can start.
     around = [*(new.key for new in change.puts("Workload")), *_reduced(change)]
-    yield from (
-        replace(finding, breaks_property=False) for finding in broken(change, partial(_can_start, change), around)
-    )
+    for finding in broken(change, partial(_can_start, change), around):
+        key = finding.kind, finding.namespace, finding.name
+        if key not in change.written and _may_sleep(change.before, key) and not change.intent.accepts_loss:
+            message = finding.message.replace("cannot start a new replica", "could not wake", 1)
+            remedy = "first remove the reference or the workload; to change a value, write it without deleting it"
+            finding = replace(finding, level=Level.REFUSAL.value, message=message, remedy=remedy)
+        yield replace(finding, breaks_property=False)
     for old, new in change.replaced("Secret"):
         yield from _of_backups(change, old) if new is None else ()
     for workload in filter(None, map(change.after, change.intent.restarted)):
@@ -99,6 +104,13 @@ def findings(change: Change) -> Iterator[Finding]:
             yield workload.finding(Reason.DEPENDENCY_MISSING, message, _REMEDIES[lack.cause], Level.REFUSAL)
     if change.intent.from_files and change.intent.app is None:
         yield from _ahead_of_images(change)
+
+
+def _may_sleep(state: Stored, key: Key) -> bool:
+    """Returns whether a workload goes to sleep, and so needs all of its configuration for each wake-up."""
+    workload, scalers = state.get(key), state.linked("Autoscaler", key[1], ("Workload", key[2]))
+    is_marked = workload is not None and SLEEP_AFTER in workload.metadata.annotations
+    return is_marked or any(scaler.spec.sleep_after_ms for scaler in scalers)
 
 
 def _ahead_of_images(change: Change) -> Iterator[Finding]:
@@ -148,4 +160,11 @@ def _of_backups(change: Change, secret: Resource) -> Iterator[Finding]:
     for kind in ("Volume", "Bucket", "SnapshotSchedule"):
         for source in change.result.linked(kind, secret.metadata.namespace, ("Secret", secret.metadata.name)):
             message = f"the off-site snapshots of {source} need {secret}, which has their keys and password"
-            yield source.finding(Reason.PROTECTION_REDUCED, message, f"create {secret} again, or remove the reference")
+            if change.intent.accepts_loss or change.intent.removes_app or change.intent.is_rollback:
+                yield source.finding(
+                    Reason.PROTECTION_REDUCED, message, f"create {secret} again, or remove the reference"
+                )
+            else:
+                yield source.finding(
+                    Reason.PROTECTION_REDUCED, message, f"first remove it from {source}", Level.REFUSAL
+                )

@@ -150,13 +150,33 @@ class _Ownership:
         if new.kind == "Workload" and _repositories(new).isdisjoint(_repositories(old)):
             image = old.spec.containers[0].image
             return f"runs {image}, and may belong to another Compose project named {project!r}", remedy
-        if recorded and recorded != here:
+        if recorded and recorded != here and self._is_unproven(old, new, recorded):
+            remedy = f"if it is the same project, add -p {project} this once; if not, give yours another name with -p"
+            return f"belongs to the Compose project in {recorded}, which may be another one than {here}", remedy
+        if recorded and recorded != here and not self._is_known(old, here):
             message = (
                 f"the project {project!r} was last applied from {recorded}, which is not on this machine; "
                 f"{here} is assumed to be the same project"
             )
             self.moved.setdefault(project, old.finding(Reason.PROJECT_MOVED, message, level=Level.NOTE))
         return None
+
+    def _is_known(self, old: Resource, directory: str) -> bool:
+        """Returns whether the app was deployed from this directory before, as from a user's second machine."""
+        app = self._change.before.get(("App", old.metadata.namespace, old.app)) if old.app else None
+        return app is not None and any(revision.origin == directory for revision in app.spec.history)
+
+    def _is_unproven(self, old: Resource, new: Resource, recorded: str) -> bool:
+        """Returns whether an unknown directory would change the project's services, or take the data that it has
+        left."""
+        here = self._directories[new.project]
+        if PASTED_DIRECTORY in (here, recorded) or self._is_known(old, here):
+            return False
+        if new.kind == "Volume":
+            return not any(
+                self._change.before.linked("Workload", old.metadata.namespace, (COMPOSE_PROJECT, new.project))
+            )
+        return new.kind == "Workload" and _settings(old) != _settings(new)
 
     def _origin(self, old: Resource, project: str) -> str:
         """Returns the directory that a stored resource came from, or an empty string if that is not known."""
@@ -206,6 +226,11 @@ def _outside_app(change: Change, old: Resource, new: Resource | None) -> Iterato
 def _directory(resource: Resource) -> str:
     """Returns the directory of the resource's Compose project, or an empty string."""
     return resource.metadata.annotations.get(COMPOSE_DIRECTORY, "")
+
+
+def _settings(workload: Resource) -> list[object]:
+    """Returns what tells two deployments of the same program apart. The tag of a built image is not known yet."""
+    return [(repository(each.image), each.command, each.args, each.env) for each in workload.spec.containers]
 
 
 def _repositories(workload: Resource) -> set[str]:

@@ -195,8 +195,11 @@ def findings(change: Change) -> Iterator[Finding]:
     intent = change.intent
     for old, new in change.replaced(*KINDS):
         if old.kind != "Ingress" and new is not None and (effects := list(_reductions(old, new))):
-            remedy = "if you did not mean that, restore the setting"
-            yield old.finding(Reason.PROTECTION_REDUCED, f"{old} loses protection: {listed(effects)}", remedy)
+            remedy, level = "if you did not mean that, restore the setting", Level.WARNING
+            if _EFFECTS["snapshots.destination"] in effects and not (intent.accepts_loss or intent.is_edit):
+                edit = f"cloudlessctl -n {old.metadata.namespace} edit {old}"
+                remedy, level = f"restore the destination; or first remove it with `{edit}`", Level.REFUSAL
+            yield old.finding(Reason.PROTECTION_REDUCED, f"{old} loses protection: {listed(effects)}", remedy, level)
         is_deployed = intent.app is not None or not (intent.is_edit or old.app)
         is_recorded = new is not None and DECLARED in new.metadata.annotations and (new != old or intent.is_rollback)
         is_deployed &= DOMAIN not in old.metadata.annotations  # a domain is in no files

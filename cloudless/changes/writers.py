@@ -24,11 +24,15 @@ _SERVER: Final = re.compile(
     r"(\A|[;&|\n]|exec |-c |entrypoint\S* |gosu \S+ ) *(\S*/)?"
     r"(postgres|mysqld(_safe)?|mariadbd|mongod|(redis|valkey|keydb)-server|influxd|etcd)(\s|\Z)"
 )
+# These only hand out the files of a volume, so any number of them may mount it.
+_FILE_SERVERS: Final = frozenset(
+    {"nginx", "nginx-unprivileged", "openresty", "httpd", "apache2", "caddy", "lighttpd", "darkhttpd", "thttpd"}
+)
 _SEARCHED_MAX: Final = 2000  # characters of a command
 
 
 def findings(change: Change) -> Iterator[Finding]:
-    """Yields a warning or a refusal for each volume to which the change gives a second writer."""
+    """Yields a finding for each volume to which the change gives a second writer."""
     for finding in broken(change, has_one_writer):
         _, namespace, name = key = finding.kind, finding.namespace, finding.name
         for user in change.result.linked("Workload", namespace, ("Volume", name)):
@@ -40,16 +44,15 @@ def findings(change: Change) -> Iterator[Finding]:
 
 
 def _is_refused(change: Change, key: Key) -> bool:
-    """Returns whether a second writer is refused: the volume had only single writers, and nobody has consented. That
-    does not hold for a local directory with the user's own files, such as the pages of a web server."""
-    intent, volume = change.intent, change.after(key)
+    """Returns whether a second writer is refused: the volume had no such pair, and nobody has consented."""
+    intent = change.intent
     app = change.before.get(("App", intent.app.namespace, intent.app.name)) if intent.app else None
-    is_return = intent.is_rollback and app is not None and app.spec.current.unattended  # nobody is there to consent
-    if intent.accepts_loss or is_return or (volume and volume.metadata.annotations.get(COMPOSE_CONTENT) == "merged"):
+    is_return = intent.is_rollback and app is not None and app.spec.current.may_return  # nobody is there to consent
+    if intent.accepts_loss or is_return:
         return False
     states = (change.before, intent.last_revision())  # the second knows an app that is down
     counts = [len(alike) for state in states for alike in _writers(state, key, change.written).values()]
-    return bool(counts) and max(counts) <= 1
+    return max(counts, default=0) <= 1
 
 
 def has_one_writer(state: Stored, around: Collection[Key]) -> Iterator[Breach]:
@@ -78,11 +81,18 @@ def _writers(state: Stored, key: Key, around: Collection[Key]) -> dict[tuple[Has
             source.name for source in workload.spec.volumes if source.persistent and source.persistent.name == key[2]
         }
         copies = min(_replicas_max(state, workload, volume), 2)
-        for container in workload.spec.containers:
+        for container in (container for container in workload.spec.containers if not _serves_files(container)):
             mounts = (mount for mount in container.volume_mounts if mount.name in names and not mount.read_only)
             for path in {mount.sub_path for mount in mounts if not mount.sub_path_expr}:
                 found[program_of(container), path] += [workload] * copies
     return found
+
+
+def _serves_files(container: Container) -> bool:
+    """Returns whether the container's command, or without one its image, is a web server for files."""
+    words = (word.rpartition("/")[2] for word in (*container.command, *container.args))
+    program = next((word for word in words if word != "busybox"), "-")
+    return (repository(container.image).rpartition("/")[2] if program.startswith("-") else program) in _FILE_SERVERS
 
 
 def _allows_several(volume: Resource) -> bool:
@@ -132,5 +142,5 @@ def _finding(key: Key, writers: list[Resource]) -> Finding:
         if others
         else "keep one replica, also as the maximum of an autoscaler"
     )
-    remedy = f"{step}; or if the program is made for several writers, give {allow}"
+    remedy = f"{step}; or mount it read-only; or if the program is made for several writers, give {allow}"
     return Finding(Reason.DATA_SHARED.value, Level.WARNING.value, *key, message, remedy)

@@ -1,4 +1,4 @@
-"""Warns if a project's directory was renamed, which makes it a new project whose volumes are empty."""
+"""Refuses a project whose directory was renamed, which makes it a new project whose volumes are empty."""
 
 from __future__ import annotations
 
@@ -11,16 +11,17 @@ from cloudless.api.v1 import app_pb2, control_pb2
 from cloudless.core.rules.image import BUILT_REGISTRY
 from cloudless.core.syntax.labels import COMPOSE_PROJECT
 from cloudless.core.translated.compose_names import repository
+from cloudless.deploy import NOTHING
 from cloudless.deploy.compose_apps import is_app_of, service_of
 from cloudless.deploy.fabric import Fabric
 from cloudless.deploy.requests import workload_batches
-from cloudless.errors import FailedPrecondition, NotFound
+from cloudless.errors import Conflict, FailedPrecondition, NotFound
 from cloudless.manifest import Parsed
 from cloudless.wording import listed
 
 
-def warnings(fabric: Fabric, read: Parsed) -> Iterator[str]:
-    """Yields a warning if the new project looks like a deployed one whose directory is gone. Following the hint puts it
+def refuse(fabric: Fabric, read: Parsed) -> None:
+    """Raises Conflict if the new project looks like a deployed one whose directory is gone. Following the hint puts it
     on the other's data, so the images and data paths must match too: many projects have a service `app`."""
     (model,) = read.projects
     apps = [] if model.is_named else list(fabric.listed("App", [(fabric.namespace, "")], COMPOSE_PROJECT))
@@ -39,10 +40,11 @@ def warnings(fabric: Fabric, read: Parsed) -> Iterator[str]:
                 "new volumes" if before.isdisjoint(now) else f"the existing data of {listed(sorted(before & now))}"
             )
             volumes += f" and new volumes {listed(sorted(now - before))}" if before & now and now - before else ""
-            yield (
-                f"warning: {model.name!r} is a new project, with {volumes}. The project {name!r} has the same "
-                f"services, images and mounts, and its directory {origin} is not on this machine; if you renamed it, "
-                f"add `name: {name}` to the file"
+            raise Conflict(
+                f"{model.name!r} would be a new project, with {volumes}. The project {name!r} has the same services, "
+                f"images and mounts, and its directory {origin} is not on this machine{NOTHING}",
+                reason="OtherProject",
+                remedy=f"if you renamed it, add `name: {name}` to the file; for a new project, add -p {model.name}",
             )
 
 

@@ -57,6 +57,7 @@ class Options:
     take_over: bool = False
     erase_data: bool = False
     allow_wider: bool = False
+    keep_failed: bool = False
     remove_orphans: bool = False
     pull: str = ""
     start: Sequence[str] = ()
@@ -168,7 +169,7 @@ class Deployment:
             request.cause, request.pull, request.erase_data = options.cause, options.pull, options.erase_data
             request.keep_orphans &= not options.remove_orphans
             request.take_over |= options.take_over
-            request.allow_wider = options.allow_wider
+            request.allow_wider, request.keep_failed = options.allow_wider, options.keep_failed
             request.start.extend(options.start)
             if options.expected_number is not None:
                 request.expected_number = options.expected_number

@@ -26,26 +26,28 @@ if TYPE_CHECKING:
 def _loops(backend: Backend) -> list[Loop]:
     """Returns the loops for git, off-site saving and read-back, updates, trials and preparation."""
     from cloudless.coordinator.apps.git.controller import GitController
-    from cloudless.coordinator.apps.git.returning import return_from
     from cloudless.coordinator.apps.offsite.copying import ControlPlaneSaving
     from cloudless.coordinator.apps.offsite.images import ImageSaving
     from cloudless.coordinator.apps.offsite.read_back import ReadBackLoop
     from cloudless.coordinator.apps.offsite.saving import AppSaving
+    from cloudless.coordinator.apps.restore_points.recording import PointRecording
     from cloudless.coordinator.apps.updates.controller import UpdateLoop
     from cloudless.coordinator.apps.updates.images import NodeImages
     from cloudless.coordinator.apps.updates.preparation_loop import PreparationLoop
     from cloudless.coordinator.apps.updates.replaced_uploads import ask_nodes
+    from cloudless.coordinator.apps.updates.returning import Returning
     from cloudless.coordinator.apps.updates.trial_loop import TrialLoop
 
     store, rng = backend.store, random.Random()  # noqa: S311
     return [
         GitController(store),
+        PointRecording(store),
         AppSaving(backend),
         ReadBackLoop(backend),
         ControlPlaneSaving(backend),
         ImageSaving(backend),
         UpdateLoop(store, NodeImages(backend), backend.hub.return_grace_ms, rng=rng),
-        TrialLoop(store, partial(return_from, backend), backend.hub.return_grace_ms, rng=rng),
+        TrialLoop(store, Returning(backend), backend.hub.return_grace_ms, rng=rng),
         PreparationLoop(store, partial(ask_nodes, backend), rng=rng),
     ]
 

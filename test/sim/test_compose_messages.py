@@ -65,7 +65,37 @@ EVERYDAY_EDITS = {
     "a removed depends_on": {"services.web.depends_on": None},
     "a removed port": {"services.web.ports": ["8081:80"]},
     "a removed volume": {"volumes.uploads": None, "services.web.volumes": ["./site.conf:/etc/site.conf:ro"]},
+    "a variable from .env": {"./.env": "LEVEL=info", "services.web.environment.LEVEL": "${LEVEL}"},
+    "another value in .env": {"./.env": "LEVEL=debug"},
+    "a literal in place of that variable": {"./.env": "", "services.web.environment.LEVEL": "warn"},
+    "a variable of the database": {"services.db.environment": {"CACHE": "64"}},
+    "a command of the database": {"services.db.command": ["-c", "work_mem=8MB"]},
+    "two web servers on one volume of photos": {
+        "volumes.photos": {},
+        "services.gallery": {"image": "registry.test/nginx:1", "volumes": ["photos:/photos"], "scale": 2},
+    },
+    "a third one": {"services.gallery.scale": 3},
+    "another path for a volume": {"services.gallery.volumes": ["photos:/srv/photos"]},
+    "a backup service that reads the database's volume": {
+        "services.backup": {"image": WEB_IMAGE, "command": ["backup"], "volumes": ["rows:/rows:ro"]}
+    },
+    "a mounted directory": {
+        "./pages/index.html": "one",
+        "services.gallery.volumes": ["photos:/srv/photos", "./pages:/p"],
+    },
+    "an edited page": {"./pages/index.html": "two"},
+    "a tmpfs": {"services.jobs.tmpfs": ["/cache"]},
 }
+EVERYDAY_COMMANDS = (
+    "restart",
+    "stop db",
+    "start db",
+    "up -d --wait --force-recreate",
+    "up -d --wait --pull always",
+    "up -d --wait --scale gallery=2",
+    "down",
+    "up -d --wait",
+)
 
 
 class Shop:
@@ -76,11 +106,13 @@ class Shop:
         self.project, self.content = project, copy.deepcopy(FIRST)
         project.stage.publish("web", "2", 0)
         project.stage.publish("db", "2", 0)
+        project.stage.publish("nginx", "1", 0)
         self.edit({"./site.conf": "workers 1"})
 
     def edit(self, changes):
         for path, value in changes.items():
             if path.startswith("./"):
+                (self.project.home / path).parent.mkdir(exist_ok=True)
                 (self.project.home / path).write_text(value)
                 continue
             *parents, key = path.split(".")
@@ -121,13 +153,44 @@ def test_everyday_edits_run_without_a_refusal_or_a_warning(shop):
     warned = {}
     for name, changes in EVERYDAY_EDITS.items():
         said = deployed(shop, changes)
-        assert "shop-" not in said.replace("shop-uploads", ""), name
+        assert "shop-" not in re.sub("shop-(uploads|pages)", "", said), name
         if "warning" in said or "note" in said:
             warned[name] = said
-    # These two break a guarantee: an old version gets a new port, and data is no longer mounted.
+    warned |= {command: said for command in EVERYDAY_COMMANDS if "warning" in (said := shop.compose(command))}
+    # This one breaks a guarantee: an old version gets a new port.
     assert "also opens the previous version" in warned.pop("a second port, with its variable")
-    assert "which has the data of /up and is kept" in warned.pop("a removed volume")
+    noted = {
+        "a removed volume": "which has the data of /up and is kept",
+        "a mounted directory": "each deployment copies",
+    }
+    for name, note in noted.items():
+        assert (note in warned[name], "warning" in warned.pop(name)) == (True, False)
     assert not warned
+
+
+HARMFUL_EDITS = {
+    "the key of a volume": ({"volumes": {"tables": {}}, "services.db.volumes": ["tables:/rows"]}, "--erase-data"),
+    "a lost .env": ({"./.env": ""}, "not set here: PASSWORD"),
+    "a port that a domain uses": ({"services.web.ports": ["8080:81"]}, "would get no answer"),
+    "two new replicas on one volume": (
+        {"volumes.jobs": {}, "services.queue": {"image": DB_IMAGE, "volumes": ["jobs:/rows"], "scale": 2}},
+        "writers: many",
+    ),
+}
+
+
+def test_edits_that_a_commit_would_wait_with_are_refused_by_hand(shop):
+    deployed(shop, {"./.env": "PASSWORD=hunter2", "services.db.environment": {"URL": "db://app:${PASSWORD}@db"}})
+    shop.ctl("domain add shop shop.example.org --service web --port 80 --anyone")
+    sound, number = copy.deepcopy(shop.content), shop.project.app().current.number
+    for name, (changes, expected) in HARMFUL_EDITS.items():
+        shop.content = copy.deepcopy(sound)
+        shop.edit({"./.env": "PASSWORD=hunter2"} | changes)
+        result = shop.project.compose("up", "-d")
+        assert (result.ok, expected in result.said, shop.project.app().current.number) == (False, True, number), name
+        assert "hunter2" not in result.said
+    shop.content = sound
+    deployed(shop, {"./.env": "PASSWORD="})
 
 
 def test_each_note_is_said_once_and_an_unchanged_up_prints_one_line(shop):
@@ -246,5 +309,6 @@ def test_a_domain_whose_service_is_down_is_said_to_get_no_answer(shop, port):
 def test_describe_app_names_several_writers_of_a_volume(shop):
     deployed(shop)
     assert "Problems" not in shop.ctl("describe app shop")
-    deployed(shop, {"services.worker.volumes": ["scratch:/s"], "volumes.scratch": {}, "services.worker.scale": 2})
+    shop.edit({"services.worker.volumes": ["scratch:/s"], "volumes.scratch": {}, "services.worker.scale": 2})
+    shop.compose("up -d --wait --erase-data")
     assert "several replicas of service worker run the same program on volume" in shop.ctl("describe app shop")

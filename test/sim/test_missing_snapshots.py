@@ -85,27 +85,38 @@ def waiting_client(project):
 
 @pytest.mark.usefixtures("rows_cannot_be_saved")
 @pytest.mark.parametrize("through", variations([entry_points.apply, entry_points.compose_up, detached, waiting_client]))
-def test_whoever_waits_is_warned(project, through):
+def test_the_new_image_does_not_start_and_whoever_waits_is_told(project, through):
+    before = project.stage.containers()
     result = through(project)
     said = result.said.replace("volume rows", "volume shop-rows")  # Compose commands use the file's names
-    assert (result.ok, said.count(MISSED)) == (True, 1)
+    assert (result.ok, said.count(MISSED)) == (False, 1)
+    project.stage.pause(60)
+    assert project.stage.containers() == before
 
 
-def test_app_apply_warns_too(project, monkeypatch):
+def test_app_apply_is_held_back_too(project, monkeypatch):
     project.form = Form.MANIFESTS
     for tag in ("1", project.publish()):
         project.save(Source(tag=tag))
         result = entry_points.app_apply(project)
         monkeypatch.setattr(volume_tasks, "_FAILURES", 1.0)
-    assert (result.ok, result.said.count("volume rows got no snapshot")) == (True, 1)
+    assert (result.ok, result.said.count("volume rows got no snapshot")) == (False, 1)
+    assert [each.version for each in databases(project)] == [1]
 
 
 @pytest.mark.usefixtures("rows_cannot_be_saved")
-def test_whoever_does_not_wait_finds_a_problem(project):
+def test_whoever_does_not_wait_finds_it_in_the_status(project):
     assert entry_points.console(project).ok
-    project.stage.pause(30)
-    assert [each.version for each in databases(project)] == [2]
-    assert MISSED in problems(project)
+    project.stage.pause(60)
+    assert [each.version for each in databases(project)] == [1]
+    assert MISSED in project.app().update.updates[-1].message
+
+
+@pytest.mark.usefixtures("rows_cannot_be_saved")
+def test_an_edit_of_settings_needs_no_snapshot(project):
+    project.save(Source(release=2))
+    result = entry_points.compose_up(project)
+    assert (result.ok, "warning" in result.said, [each.release for each in databases(project)]) == (True, False, ["2"])
 
 
 @pytest.mark.usefixtures("rows_cannot_be_saved")

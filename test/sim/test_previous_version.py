@@ -27,7 +27,7 @@ def project(tmp_path, monkeypatch):
 
 def deploy(project, **changes):
     project.save(replace(FIRST, **changes))
-    return compose_up(project)
+    return compose_up(project, "--erase-data")  # a renamed service leaves its anonymous volume
 
 
 def serving(project):

@@ -104,7 +104,7 @@ class AppUpdateVolume(_message.Message):
     def __init__(self, name: _Optional[str] = ..., shared: _Optional[bool] = ..., copy: _Optional[str] = ..., before: _Optional[str] = ..., kept: _Optional[str] = ..., epoch: _Optional[int] = ..., restored: _Optional[bool] = ...) -> None: ...
 
 class AppUpdate(_message.Message):
-    __slots__ = ("number", "id", "phase", "actor", "restore_data", "undoes", "revision", "images", "workloads", "volumes", "cause", "message", "started_at_ms", "phase_since_ms", "restarts", "restarted_at_ms", "retries", "replica", "undoes_revision", "watched_routes", "restores")
+    __slots__ = ("number", "id", "phase", "actor", "restore_data", "undoes", "revision", "images", "workloads", "volumes", "cause", "message", "started_at_ms", "phase_since_ms", "restarts", "restarted_at_ms", "retries", "replica", "undoes_revision", "watched_routes", "restores", "stops")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     PHASE_FIELD_NUMBER: _ClassVar[int]
@@ -126,6 +126,7 @@ class AppUpdate(_message.Message):
     UNDOES_REVISION_FIELD_NUMBER: _ClassVar[int]
     WATCHED_ROUTES_FIELD_NUMBER: _ClassVar[int]
     RESTORES_FIELD_NUMBER: _ClassVar[int]
+    STOPS_FIELD_NUMBER: _ClassVar[int]
     number: int
     id: int
     phase: AppUpdatePhase
@@ -147,7 +148,8 @@ class AppUpdate(_message.Message):
     undoes_revision: int
     watched_routes: _containers.RepeatedScalarFieldContainer[str]
     restores: str
-    def __init__(self, number: _Optional[int] = ..., id: _Optional[int] = ..., phase: _Optional[_Union[AppUpdatePhase, str]] = ..., actor: _Optional[str] = ..., restore_data: _Optional[bool] = ..., undoes: _Optional[int] = ..., revision: _Optional[int] = ..., images: _Optional[_Iterable[_Union[AppImageChange, _Mapping]]] = ..., workloads: _Optional[_Iterable[_Union[AppUpdateWorkload, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[AppUpdateVolume, _Mapping]]] = ..., cause: _Optional[str] = ..., message: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., restarts: _Optional[int] = ..., restarted_at_ms: _Optional[int] = ..., retries: _Optional[int] = ..., replica: _Optional[str] = ..., undoes_revision: _Optional[int] = ..., watched_routes: _Optional[_Iterable[str]] = ..., restores: _Optional[str] = ...) -> None: ...
+    stops: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, number: _Optional[int] = ..., id: _Optional[int] = ..., phase: _Optional[_Union[AppUpdatePhase, str]] = ..., actor: _Optional[str] = ..., restore_data: _Optional[bool] = ..., undoes: _Optional[int] = ..., revision: _Optional[int] = ..., images: _Optional[_Iterable[_Union[AppImageChange, _Mapping]]] = ..., workloads: _Optional[_Iterable[_Union[AppUpdateWorkload, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[AppUpdateVolume, _Mapping]]] = ..., cause: _Optional[str] = ..., message: _Optional[str] = ..., started_at_ms: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., restarts: _Optional[int] = ..., restarted_at_ms: _Optional[int] = ..., retries: _Optional[int] = ..., replica: _Optional[str] = ..., undoes_revision: _Optional[int] = ..., watched_routes: _Optional[_Iterable[str]] = ..., restores: _Optional[str] = ..., stops: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AppUpdateState(_message.Message):
     __slots__ = ("updates", "checked_at_ms", "available", "unchecked", "obstacle", "failed_digests", "scheduled_until_ms", "schedule")
@@ -239,7 +241,7 @@ class CancelAppUpdateResponse(_message.Message):
     def __init__(self, update: _Optional[_Union[AppUpdate, _Mapping]] = ...) -> None: ...
 
 class AdvanceAppUpdate(_message.Message):
-    __slots__ = ("namespace", "name", "planned_at_index", "state", "workloads", "images", "cause", "events")
+    __slots__ = ("namespace", "name", "planned_at_index", "state", "workloads", "images", "cause", "events", "rolled_back")
     class ImagesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -255,6 +257,7 @@ class AdvanceAppUpdate(_message.Message):
     IMAGES_FIELD_NUMBER: _ClassVar[int]
     CAUSE_FIELD_NUMBER: _ClassVar[int]
     EVENTS_FIELD_NUMBER: _ClassVar[int]
+    ROLLED_BACK_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     planned_at_index: int
@@ -263,7 +266,8 @@ class AdvanceAppUpdate(_message.Message):
     images: _containers.ScalarMap[str, str]
     cause: str
     events: _containers.RepeatedCompositeFieldContainer[_types_pb2.Event]
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., planned_at_index: _Optional[int] = ..., state: _Optional[_Union[AppUpdateState, _Mapping]] = ..., workloads: _Optional[_Iterable[_Union[AppUpdateWorkload, _Mapping]]] = ..., images: _Optional[_Mapping[str, str]] = ..., cause: _Optional[str] = ..., events: _Optional[_Iterable[_Union[_types_pb2.Event, _Mapping]]] = ...) -> None: ...
+    rolled_back: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., planned_at_index: _Optional[int] = ..., state: _Optional[_Union[AppUpdateState, _Mapping]] = ..., workloads: _Optional[_Iterable[_Union[AppUpdateWorkload, _Mapping]]] = ..., images: _Optional[_Mapping[str, str]] = ..., cause: _Optional[str] = ..., events: _Optional[_Iterable[_Union[_types_pb2.Event, _Mapping]]] = ..., rolled_back: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AdvancePreparation(_message.Message):
     __slots__ = ("namespace", "name", "generation", "before", "after", "warning")

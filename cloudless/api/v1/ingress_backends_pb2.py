@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\'cloudless/api/v1/ingress_backends.proto\x12\x10\x63loudless.api.v1\"c\n\x14IngressBackendChecks\x12\x10\n\x08\x61nswered\x18\x01 \x03(\t\x12\x39\n\x08\x66\x61ilures\x18\x02 \x03(\x0b\x32\'.cloudless.api.v1.IngressBackendFailure\"\xe9\x01\n\x15IngressBackendFailure\x12\x0f\n\x07\x62\x61\x63kend\x18\x01 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x12\n\nreplica_id\x18\x03 \x01(\t\x12\x0c\n\x04port\x18\x04 \x01(\x03\x12\r\n\x05\x63\x61use\x18\x05 \x01(\t\x12\x0e\n\x06\x64\x65tail\x18\x06 \x01(\t\x12\x1a\n\x12\x65ndpoint_failing_s\x18\x07 \x01(\x03\x12\x19\n\x11\x62\x61\x63kend_failing_s\x18\x08 \x01(\x03\x12\x35\n\tlisteners\x18\t \x01(\x0b\x32\".cloudless.api.v1.ReplicaListeners\"9\n\x10ReplicaListeners\x12\r\n\x05ports\x18\x01 \x03(\x03\x12\x16\n\x0eloopback_ports\x18\x02 \x03(\x03\"#\n\rListenersOpen\x12\x12\n\nreplica_id\x18\x01 \x01(\t\"`\n\x11IngressClosedPort\x12\x0e\n\x06scheme\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\x03\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\r\n\x05\x63\x61use\x18\x04 \x01(\t\x12\x0e\n\x06remedy\x18\x05 \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\'cloudless/api/v1/ingress_backends.proto\x12\x10\x63loudless.api.v1\"c\n\x14IngressBackendChecks\x12\x10\n\x08\x61nswered\x18\x01 \x03(\t\x12\x39\n\x08\x66\x61ilures\x18\x02 \x03(\x0b\x32\'.cloudless.api.v1.IngressBackendFailure\"\xe9\x01\n\x15IngressBackendFailure\x12\x0f\n\x07\x62\x61\x63kend\x18\x01 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x12\n\nreplica_id\x18\x03 \x01(\t\x12\x0c\n\x04port\x18\x04 \x01(\x03\x12\r\n\x05\x63\x61use\x18\x05 \x01(\t\x12\x0e\n\x06\x64\x65tail\x18\x06 \x01(\t\x12\x1a\n\x12\x65ndpoint_failing_s\x18\x07 \x01(\x03\x12\x19\n\x11\x62\x61\x63kend_failing_s\x18\x08 \x01(\x03\x12\x35\n\tlisteners\x18\t \x01(\x0b\x32\".cloudless.api.v1.ReplicaListeners\"u\n\x10ReplicaListeners\x12\r\n\x05ports\x18\x01 \x03(\x03\x12\x16\n\x0eloopback_ports\x18\x02 \x03(\x03\x12!\n\x14\x61\x63\x63\x65pted_connections\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x17\n\x15_accepted_connections\">\n\rListenersOpen\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\x19\n\x11\x63ount_connections\x18\x02 \x01(\x08\"`\n\x11IngressClosedPort\x12\x0e\n\x06scheme\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\x03\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\r\n\x05\x63\x61use\x18\x04 \x01(\t\x12\x0e\n\x06remedy\x18\x05 \x01(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,9 +37,9 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_INGRESSBACKENDFAILURE']._serialized_start=163
   _globals['_INGRESSBACKENDFAILURE']._serialized_end=396
   _globals['_REPLICALISTENERS']._serialized_start=398
-  _globals['_REPLICALISTENERS']._serialized_end=455
-  _globals['_LISTENERSOPEN']._serialized_start=457
-  _globals['_LISTENERSOPEN']._serialized_end=492
-  _globals['_INGRESSCLOSEDPORT']._serialized_start=494
-  _globals['_INGRESSCLOSEDPORT']._serialized_end=590
+  _globals['_REPLICALISTENERS']._serialized_end=515
+  _globals['_LISTENERSOPEN']._serialized_start=517
+  _globals['_LISTENERSOPEN']._serialized_end=579
+  _globals['_INGRESSCLOSEDPORT']._serialized_start=581
+  _globals['_INGRESSCLOSEDPORT']._serialized_end=677
 # @@protoc_insertion_point(module_scope)

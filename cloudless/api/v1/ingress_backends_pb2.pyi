@@ -38,18 +38,22 @@ class IngressBackendFailure(_message.Message):
     def __init__(self, backend: _Optional[str] = ..., endpoint: _Optional[str] = ..., replica_id: _Optional[str] = ..., port: _Optional[int] = ..., cause: _Optional[str] = ..., detail: _Optional[str] = ..., endpoint_failing_s: _Optional[int] = ..., backend_failing_s: _Optional[int] = ..., listeners: _Optional[_Union[ReplicaListeners, _Mapping]] = ...) -> None: ...
 
 class ReplicaListeners(_message.Message):
-    __slots__ = ("ports", "loopback_ports")
+    __slots__ = ("ports", "loopback_ports", "accepted_connections")
     PORTS_FIELD_NUMBER: _ClassVar[int]
     LOOPBACK_PORTS_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTED_CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
     ports: _containers.RepeatedScalarFieldContainer[int]
     loopback_ports: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, ports: _Optional[_Iterable[int]] = ..., loopback_ports: _Optional[_Iterable[int]] = ...) -> None: ...
+    accepted_connections: int
+    def __init__(self, ports: _Optional[_Iterable[int]] = ..., loopback_ports: _Optional[_Iterable[int]] = ..., accepted_connections: _Optional[int] = ...) -> None: ...
 
 class ListenersOpen(_message.Message):
-    __slots__ = ("replica_id",)
+    __slots__ = ("replica_id", "count_connections")
     REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
+    COUNT_CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
     replica_id: str
-    def __init__(self, replica_id: _Optional[str] = ...) -> None: ...
+    count_connections: bool
+    def __init__(self, replica_id: _Optional[str] = ..., count_connections: _Optional[bool] = ...) -> None: ...
 
 class IngressClosedPort(_message.Message):
     __slots__ = ("scheme", "port", "reason", "cause", "remedy")

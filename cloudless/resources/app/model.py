@@ -64,6 +64,13 @@ class AppRevision:
     unattended: Annotated[bool, Since(18)] = False
     returns_to: Annotated[int, Since(18)] = 0
     watched_routes: Annotated[tuple[str, ...], Since(19)] = ()
+    returns: Annotated[bool, Since(20)] = False
+    found_absent: Annotated[tuple[AppMember, ...], Since(20)] = ()
+
+    @property
+    def may_return(self) -> bool:
+        """Returns whether the fabric takes the revision back if it fails. A commit of release 0.4 lacks `returns`."""
+        return self.returns or self.unattended
 
 
 @quick_frozen

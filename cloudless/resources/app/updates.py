@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 TIMEOUT_MS: Final = 900_000  # the defaults
 SETTLE_MS: Final = 60_000
 KEEP: Final = 3
+SETTLING: Final = "healthy; it must not crash for "  # begins the message of an update whose workloads are ready
 BUSY: Final = "cannot be changed now"
 _KEEP_MAX: Final = 50
 _DURATION_MS_MAX: Final = 86_400_000
@@ -44,7 +45,7 @@ POLICY_DOCS: Final[dict[str, Declared | str]] = {
         "Time zone of the schedule, such as Europe/Berlin; UTC when left out.", if_empty="the time zone is UTC"
     ),
     "report_only": "The schedule only reports new images.",
-    "restore_data": "A failed update also returns the volumes to their snapshots. The failed state is kept.",
+    "restore_data": "Failed images return the volumes to their snapshots even if clients may have written since.",
     "exclude_volumes": "Volumes that updates neither snapshot nor restore, such as a media library.",
     "timeout_ms": Declared(
         "Time in which the new images must be healthy; 15m when left out.", if_empty="the timeout is 15m"
@@ -75,15 +76,14 @@ class AppUpdatePhase(StrEnum):
 
 
 ENDED: Final = (AppUpdatePhase.SUCCEEDED, AppUpdatePhase.ABORTED, AppUpdatePhase.ROLLED_BACK, AppUpdatePhase.FAILED)
+STOPPED: Final = (AppUpdatePhase.REVERTING, AppUpdatePhase.RESTORING)  # the app is stopped for a restore
 _ACTIVITIES: Final[Mapping[AppUpdatePhase | None, str]] = {
     AppUpdatePhase.PULLING: "pulls the new images",
-    AppUpdatePhase.COPYING: "copies the data ahead",
-    AppUpdatePhase.STOPPING: "stops the app",
-    AppUpdatePhase.SNAPSHOTTING: "saves the last changes",
+    AppUpdatePhase.SNAPSHOTTING: "saves the data",
     AppUpdatePhase.VERIFYING: "runs the new images",
     AppUpdatePhase.REVERTING: "stops the app for its rollback",
     AppUpdatePhase.RESTORING: "returns to the old data",
-    AppUpdatePhase.RECOVERING: "runs the old images",
+    AppUpdatePhase.RECOVERING: "runs the old version",
 }
 _OF_RESTORES: Final[Mapping[AppUpdatePhase | None, str]] = {
     AppUpdatePhase.REVERTING: "stops the app",
@@ -139,6 +139,7 @@ class AppUpdate:
     undoes_revision: Annotated[int, Since(18)] = 0
     watched_routes: Annotated[tuple[str, ...], Since(19)] = ()
     restores: Annotated[str, Since(19)] = ""
+    stops: Annotated[tuple[str, ...], Since(20)] = ()
 
     @property
     def was_asked_to_return(self) -> bool:
@@ -196,11 +197,28 @@ def activity(update: app_update_pb2.AppUpdate) -> str:
     return describe_step(update, _phase_of(update)) if is_running(update) else ""
 
 
+def blocks_changes(update: app_update_pb2.AppUpdate | AppUpdate) -> bool:
+    """Returns whether the app must not be changed now. In any other phase, a change ends the update."""
+    phase = update.phase if isinstance(update, AppUpdate) else _phase_of(update)
+    was_asked = update.undoes or update.undoes_revision or update.restores
+    return phase in STOPPED or (phase is AppUpdatePhase.RECOVERING and bool(was_asked))
+
+
+def subject_of(update: app_update_pb2.AppUpdate | AppUpdate) -> str:
+    """Names an update for people. One without images of its own is the way back from a deployed revision."""
+    if update.restores:
+        return f"the restore of point {update.restores}"
+    return (
+        f"the return from revision {update.revision}"
+        if update.revision and not update.images
+        else f"update {update.number}"
+    )
+
+
 def describe_step(update: app_update_pb2.AppUpdate | AppUpdate, phase: AppUpdatePhase | None) -> str:
     """Describes what an update does in this phase. `update` is an AppUpdate or its message."""
-    subject = f"the restore of point {update.restores}" if update.restores else f"update {update.number}"
     doing = (_OF_RESTORES.get(phase) if update.restores else None) or _ACTIVITIES.get(phase, "is in progress")
-    return f"{subject} {doing}" + (f": {update.message}" if update.message else "")
+    return f"{subject_of(update)} {doing}" + (f": {update.message}" if update.message else "")
 
 
 def in_progress(namespace: str, name: str, step: str) -> FailedPrecondition:

@@ -11,9 +11,10 @@ from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
 from cloudless.errors import Conflict, FailedPrecondition, NotFound
 from cloudless.resources.app.model import FAILED, HEALTHY, REVISIONS_MAX, VERIFYING, App, AppRevision
-from cloudless.resources.app.updates import AppUpdatePhase, describe_step, in_progress
+from cloudless.resources.app.updates import AppUpdatePhase, blocks_changes, describe_step, in_progress
 
 TABLE: Final = Table(kind="app", record=App, field="apps", since=11)
+SEQUENCE_SCHEMA: Final = 20  # an update is an ordinary revision, and any revision may return
 ROLLBACK: Final = "rollback to "  # how the cause of a revision from `app rollback` begins
 
 
@@ -41,7 +42,8 @@ def kept_revisions(state: State, app: App) -> list[AppRevision]:
 
 def unjudged(revision: AppRevision) -> AppRevision:
     """Returns the revision without its outcome and the other fields that describe only the change that made it."""
-    return replace(revision, outcome="", failure="", watched=(), watched_routes=(), unattended=False, returns_to=0)
+    without_trial = replace(revision, outcome="", failure="", watched=(), watched_routes=(), found_absent=())
+    return replace(without_trial, unattended=False, returns=False, returns_to=0)
 
 
 def judged_history(app: App) -> tuple[AppRevision, ...]:
@@ -110,9 +112,11 @@ def add_revision(t: Transition, app: App, revision: AppRevision) -> App:
     return app
 
 
-def require_no_update(app: App) -> None:
-    """Raises FailedPrecondition (UpdateInProgress) during an update, whose rollback relies on an unchanged app."""
-    if app.update is not None and (running := app.update.running) is not None:
+def require_no_update(app: App, *, in_any_phase: bool = False) -> None:
+    """Raises FailedPrecondition (UpdateInProgress) while the app returns to old data, which relies on an unchanged
+    app."""
+    running = app.update.running if app.update else None
+    if running is not None and (in_any_phase or blocks_changes(running)):
         step = describe_step(running, running.phase)
         raise in_progress(app.metadata.namespace, app.metadata.name, step)
 

@@ -42,8 +42,19 @@ def app_status(state: State, app: App, resources: Namespace) -> AppStatus:
             message = "; ".join(filter(None, (message, f"taken down: {services}")))
     full = _full_volume(state, records.values(), resources)
     trouble = next(troubles(app.git or AppGitState(), app.metadata.name), None)
-    message = "; ".join(filter(None, (message, full, trouble and trouble[1].partition("\n")[0].rstrip(":"))))
+    message = "; ".join(
+        filter(None, (message, _undone(app), full, trouble and trouble[1].partition("\n")[0].rstrip(":")))
+    )
     return AppStatus(phase, message, len(wanted), ready, orphans)
+
+
+def _undone(app: App) -> str:
+    """Says that the app does not run what was last deployed, and whether it has the data that the failure left."""
+    last = app.update.updates[-1] if app.update and app.update.updates and not app.update.running else None
+    if last is None or not (last.revision and last.cause) or app.current.number != last.revision + 1:
+        return ""
+    left = "; its data is as that revision left it" if not all(volume.restored for volume in last.volumes) else ""
+    return f"revision {last.revision} failed, and was undone{left}" if app.current.returns_to else ""
 
 
 def _is_ready(record: WorkloadRecord, status: WorkloadStatus) -> bool:

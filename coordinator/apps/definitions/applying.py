@@ -13,15 +13,16 @@ from cloudless.changes.change import CONSOLE, Change, Indexed, Intent, Resource
 from cloudless.changes.finding import Finding, Reason
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import audiences, leftovers, members
-from cloudless.coordinator.apps.core.history import find_app, require_no_update
+from cloudless.coordinator.apps.core.history import SEQUENCE_SCHEMA, find_app, require_no_update
 from cloudless.coordinator.apps.core.images import agreed
 from cloudless.coordinator.apps.core.members import Members, Name
-from cloudless.coordinator.apps.definitions import contents, domain_targets, followed, mounted_files, resources
+from cloudless.coordinator.apps.definitions import contents, domain_targets, mounted_files, resources, variables
 from cloudless.coordinator.apps.definitions.images import with_digests
 from cloudless.coordinator.apps.definitions.preflight import check_starts
 from cloudless.coordinator.apps.definitions.resources import request_of, shown
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
-from cloudless.coordinator.apps.updates import routes, trial
+from cloudless.coordinator.apps.updates import routes, trial, volumes
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import StartWorkloads
 from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.coordinator.network.core.app_networks import lone_networks
@@ -62,8 +63,8 @@ class Outcome:
 
 
 class Applying:
-    """Runs one attempt of an ApplyApp. `earlier` is the revision that a rollback returns to. If an `unattended`
-    revision fails, the app rolls back automatically."""
+    """Runs one attempt of an ApplyApp. `earlier` is the revision that a rollback returns to. A followed commit
+    is `unattended`."""
 
     def __init__(
         self, stage: Stage, request: pb.ApplyAppRequest, *, earlier: AppRevision | None = None, unattended: bool = False
@@ -82,7 +83,7 @@ class Applying:
             before=StoredState(stage.before),
             is_rollback=earlier is not None,
             take_over=request.take_over,
-            accepts_loss=request.erase_data,
+            accepts_loss=request.erase_data or (self._before is None and bool(request.images)),  # a restore, as it was
             accepts_reach=request.allow_wider,
             is_commit=earlier is None and request.HasField("commit"),
             from_console=request.cause == CONSOLE,
@@ -98,10 +99,10 @@ class Applying:
         """Stages the app, its resources, the removal of leftovers and the new revision, and returns the outcome."""
         request, outcome = self._request, self._outcome
         require_no_update(self._before or App())
-        git = self._before.spec.git if self._before and not (request.HasField("commit") or self._earlier) else None
-        if git is not None:
-            before = self._current_content().source
-            followed.check_variables(self._metadata.name, git, before=before, wanted=request.content.source)
+        is_by_hand = not (request.HasField("commit") or self._earlier)
+        git = self._before.spec.git if self._before and is_by_hand else None
+        if self._before is not None and is_by_hand and (git or request.content.source.type == "compose"):
+            variables.check(self._metadata.name, git, before=self._current_content(), wanted=request.content)
         await self._put_app()
         self._check_owners()
         own = members.without_one_offs(members.owned(self._existing, self._metadata))
@@ -128,7 +129,8 @@ class Applying:
             may_see = partial(current_call().caller.may, Role.VIEWER)
             outcome.warnings += lone_networks(self._stage.state, self._metadata.namespace, self._metadata.name, may_see)
         if git is not None and self._app.current.number != (self._before or App()).current.number:
-            outcome.warnings.append(followed.warning(self._metadata.name))
+            replaced = "so the next commit replaces this deployment; to keep it, push it"
+            outcome.warnings.append(f"app {self._metadata.name} follows a git repository, {replaced}")
         if self._stage.commands:
             outcome.changed = "created" if self._before is None else "updated"
         for command in audiences.to_remember(self._stage.change, self._stage.state):
@@ -421,8 +423,19 @@ class Applying:
             *trial.first_starts(stage.before, stage.state, app, deployed),
         ):
             await stage.backend.write(command)
+        may_return = versions.schema_of_all(stage.state) >= SEQUENCE_SCHEMA and self._earlier is None
+        if may_return and volumes.protected_volumes(stage.state, app):
+            for command in trial.edited_commands(stage.before, deployed):
+                await stage.backend.write(command)
+        absent = (member for member in app.current.members if (member.kind, member.name) not in self._existing)
         revision = replace(
-            revision, unattended=self._unattended, returns_to=self._earlier.number if self._earlier else 0
+            revision,
+            unattended=self._unattended,
+            returns=may_return
+            and not self._request.keep_failed
+            and trial.can_return(stage.before, self._app, deployed),
+            returns_to=self._earlier.number if self._earlier else 0,
+            found_absent=tuple(absent) if may_return else (),
         )
         suspects = revision.watched_routes if app.current.outcome == VERIFYING else ()
         names = routes.watched(stage.before, app.metadata.namespace, stage.change.written, suspects)

@@ -11,8 +11,8 @@ from cloudless.api.v1.convert import to_proto
 from cloudless.changes import planner
 from cloudless.changes.finding import Finding, Level, Reason
 from cloudless.coordinator.access.secrets.encryption import Envelope
-from cloudless.coordinator.apps.core import history
-from cloudless.coordinator.apps.definitions import contents, logins
+from cloudless.coordinator.apps.core import history, leftovers, members
+from cloudless.coordinator.apps.definitions import contents, logins, resources
 from cloudless.coordinator.apps.definitions.applying import Applying, Outcome
 from cloudless.coordinator.apps.definitions.keeping_closed import keep_closed
 from cloudless.coordinator.apps.updates import starting
@@ -55,9 +55,17 @@ async def roll_back(
 
 
 async def return_to(
-    stage: Stage, app: App, earlier: AppRevision, *, reach: Reach, erase_data: bool, await_images: bool = False
+    stage: Stage,
+    app: App,
+    earlier: AppRevision,
+    *,
+    reach: Reach,
+    erase_data: bool,
+    await_images: bool = False,
+    is_way_back: bool = False,
 ) -> Outcome:
-    """Applies an earlier revision again. It may be one that only a restore point still has."""
+    """Applies an earlier revision again. It may be one that only a restore point still has. `is_way_back`: no user
+    has asked for it."""
     envelope = Envelope.of(stage.backend.keyring)
     content = contents.opened(stage.state, envelope, app, earlier)
     of_logins = logins.keep_newest(stage.state, envelope, app, content)
@@ -70,6 +78,8 @@ async def return_to(
         cause=f"{history.ROLLBACK}{earlier.number}",
         commit=to_proto(earlier.commit, app_git_pb2.AppCommit) if earlier.commit else None,
     )
+    if is_way_back:
+        _leave_the_rest(stage, app, request)
     closed = await _refused_reach(stage, request, earlier) if reach is Reach.KEEP_CLOSED else []
     keep_closed(StoredState(stage.state), app.metadata, request.content, closed)
     outcome = await Applying(stage, request, earlier=earlier).run()
@@ -80,6 +90,17 @@ async def return_to(
         if (revision.number, revision.outcome) == (earlier.number, FAILED):
             outcome.warnings.append(f"revision {revision.number} has failed before: {revision.failure}")
     return outcome
+
+
+def _leave_the_rest(stage: Stage, app: App, request: pb.ApplyAppRequest) -> None:
+    """Limits the request to what the failed revision did: orphans stay, and what was taken down stays down."""
+    wanted = resources.by_name(request.content, app.metadata)
+    added = (member.name for member in app.current.members if member.kind == "Workload")
+    request.keep_orphans, request.merged[:] = True, [name for name in added if ("Workload", name) not in wanted]
+    existing = members.resources_in(stage.state, app.metadata.namespace)
+    for name in {(member.kind, member.name) for member in app.current.found_absent} & wanted.keys():
+        if name not in existing and name[0] not in (*leftovers.CONFIGURATION, *leftovers.DATA):
+            wanted[name].stored.kind, wanted[name].stored.name = name
 
 
 async def _refused_reach(stage: Stage, request: pb.ApplyAppRequest, earlier: AppRevision) -> list[Finding]:

@@ -7,6 +7,7 @@ from typing import Final
 from cloudless.coordinator.apps.core import history
 from cloudless.coordinator.apps.core.following import source_put
 from cloudless.coordinator.apps.core.history import TABLE
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -62,16 +63,20 @@ def put_app(t: Transition, command: PutApp) -> ApplyResult:
     return result
 
 
+def _require_no_update(t: Transition, app: App) -> None:
+    history.require_no_update(app, in_any_phase=versions.level(t.state) < history.SEQUENCE_SCHEMA)
+
+
 def delete_app(t: Transition, command: DeleteApp) -> ApplyResult:
     """Deletes only the app's record, and refuses while an update is in progress."""
-    history.require_no_update(t.state.table(App).get((command.namespace, command.name), App()))
+    _require_no_update(t, t.state.table(App).get((command.namespace, command.name), App()))
     return _KIND.delete(t, command)
 
 
 def add_app_revision(t: Transition, command: AddAppRevision) -> ApplyResult:
     """Adds a revision to the app's history, and refuses while an update is in progress."""
     app = history.find_app(t.state, command.namespace, command.name)
-    history.require_no_update(app)
+    _require_no_update(t, app)
     history.add_revision(t, app, command.revision)
     return t.accepted("updated")
 

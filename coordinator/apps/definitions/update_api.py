@@ -35,7 +35,7 @@ class Updates(BaseHandlers):
             latest = before.stored.updates[-1:]
             began = (update.number for update in latest if update.started_at_ms == before.stored.checked_at_ms)
             return pb.UpdateAppResponse(state=to_proto(before.stored, pb.AppUpdateState), number=next(began, 0))
-        require_no_update(before.app)
+        require_no_update(before.app, in_any_phase=True)
         if not (records := starting.members(before)):
             what = f"app {before.name} has no workloads"
             raise FailedPrecondition(what, reason="UpdateImpossible", remedy="start it from its source first")
@@ -63,16 +63,9 @@ class Updates(BaseHandlers):
 
     async def UndoAppUpdate(self, request: pb.UndoAppUpdateRequest, context: object) -> pb.UndoAppUpdateResponse:
         """Begins or dry-runs the undoing of an update or revision, and lists the data it does not cover."""
-        draft, actor = await self._read(request), current().caller.actor
-        if number := starting.revision_to_undo(draft.state, draft.app):
-            draft = await self._undo_revision(request, draft, number)
-        elif not self._backend.remembers():
-            starting.begin_undo(draft, actor=actor)
-            if not request.erase_data:
-                await NodeImages(self._backend).refuse_erasure(list(draft.records.values()))
-            if not request.dry_run:
-                await require_restorable(self._backend, draft.namespace, draft.update.volumes)
-                draft = await self._write(request, lambda draft: starting.begin_undo(draft, actor=actor))
+        draft = await self._read(request)
+        if not self._backend.remembers():
+            draft = await self._undo_revision(request, draft, starting.revision_to_undo(draft.state, draft.app))
         outside = volumes.unprotected(draft.state, draft.app, (volume.name for volume in draft.update.volumes))
         return pb.UndoAppUpdateResponse(update=to_proto(draft.update, pb.AppUpdate), unprotected=outside)
 

@@ -32,7 +32,10 @@ if TYPE_CHECKING:
 
 MESSAGE_MAX: Final = 2000
 _IMAGES_MAX: Final = 100
-_APPROVABLE: Final = NEEDS_APPROVAL | {Reason.REACH_WIDENED, Reason.DATA_SHARED}  # of refusals
+_APPROVABLE: Final = NEEDS_APPROVAL | {  # of refusals
+    *(Reason.REACH_WIDENED, Reason.DATA_SHARED, Reason.ROUTE_BROKEN, Reason.PROTECTION_REDUCED)
+}
+_NOT_LISTED_AGAIN: Final = (Reason.DATA_AT_STAKE, Reason.REACH_WIDENED, Reason.PROTECTION_REDUCED)
 _EFFECTS: Final = (Reason.REACH_OPENED, Reason.REACH_WIDENED, Reason.PROTECTION_REDUCED)
 _EFFECT_MAX: Final = 300
 _EFFECTS_MAX: Final = 10
@@ -132,9 +135,7 @@ class CommitApplying:
         except CloudlessError as error:
             if error.reason not in _APPROVABLE:
                 raise
-            lost += (
-                [error.message] if error.reason in (Reason.DATA_AT_STAKE, Reason.REACH_WIDENED) else []
-            )  # the others recur
+            lost += [error.message] if error.reason in _NOT_LISTED_AGAIN else []
             outcome, after = await self._plan(approved=True)  # an approval covers everything, so list everything
         lost += (
             finding.message

@@ -18,7 +18,7 @@ def owner_bindings(state: State, app: App) -> tuple[RoleBinding, ...]:
         raise _not_following(f"app {app.metadata.name} follows no repository", "see `cloudlessctl app follow --help`")
     again = f"to continue with your own rights: cloudlessctl app follow {app.metadata.name} -n {namespace}"
     limit = (RoleBinding(Role(git.role), namespace),) if git.role else ()
-    held = _held(state, git.owner, limit)
+    held = held_by(state, git.owner, limit)
     if held is None:
         raise _not_following(f"{git.owner}, who set this up, was revoked", again)
     bindings = rbac.limited(held, limit)
@@ -30,7 +30,7 @@ def owner_bindings(state: State, app: App) -> tuple[RoleBinding, ...]:
     return bindings
 
 
-def _held(state: State, actor: str, limit: tuple[RoleBinding, ...]) -> tuple[RoleBinding, ...] | None:
+def held_by(state: State, actor: str, limit: tuple[RoleBinding, ...]) -> tuple[RoleBinding, ...] | None:
     """Returns the actor's present role bindings, `limit` for an external identity, or None if it is revoked."""
     kind, _, name = actor.partition("/")
     if kind == "user":

@@ -1,22 +1,20 @@
-"""Updates apps to the new images of their tags, and rolls them back if those fail.
+"""Takes every change of an app through one sequence, whoever made it.
 
-    Pulling -> Copying -> Stopping -> Snapshotting -> Verifying -> Succeeded
-       '----------'----------'-------------'-> Aborted    '-> Reverting -> Restoring -> Recovering -> RolledBack, Failed
+    pull -> restore point -> the new revision runs -> its trial -> healthy, or the way back
 
-An app without volumes is not stopped: it goes from Pulling to Verifying, and from there to Recovering. The phase is
-stored in the app. Each step is one log entry, which a pure function plans from the state alone, so any leader can take
-the next one.
+preparing   the pulls before any workload's rollout, also outside apps
+saving      the restore point; `revision_snapshots` takes its snapshots, and `retention` expires them
+trial       the verdict on a revision; `verdict` gives it from `health`
+way_back    what returns after a failure; `visitors` finds the data that no client has written
+reverting   the steps back, which the restore of an app takes too; `returning` writes the earlier resources
+
+An update is a revision that the fabric makes from the new images of an app's tags. Its record reports on that revision,
+and holds the state of any way back. Each step is one log entry, which a pure function plans from the state alone.
 
 starting    which images are new, and whether an update may begin
-advancing   the steps up to the verdict on the new images; `verdict` gives it from `health`
-reverting   the steps back
-draft       collects the commands of one step; `state` applies the one that is specific to updates
-volumes     the volumes of an update, and the retention of their snapshots
-plan        chooses between a step, the schedule and retention
-controller  the leader's loop; `images` asks the nodes
+advancing   makes its revision, and follows it
+draft       collects the commands of one step; `state` applies those that are specific to this package
+plan        chooses between a step and the schedule
 
-Every other change takes the same steps, but stops no more than it replaces, and blocks no later write:
-
-preparing   the pulls before any workload's rollout, also outside apps; `revision_snapshots` follows them
-trial       the verdict on an applied revision. Each of the two has its `_loop`
+`controller`, `preparation_loop` and `trial_loop` are the leader's loops, and `images` asks the nodes.
 """

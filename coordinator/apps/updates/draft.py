@@ -5,31 +5,32 @@ from typing import Any, Final
 
 from cloudless.coordinator.access.core.quotas.writes import check_quotas
 from cloudless.coordinator.apps.core.members import workloads_of
+from cloudless.coordinator.apps.definitions.state import AddAppRevision
 from cloudless.coordinator.apps.updates import health, volumes
 from cloudless.coordinator.apps.updates.state import AdvanceAppUpdate
-from cloudless.coordinator.core.commands import Command, DeleteWorkload, StartWorkloads, StopWorkloads
+from cloudless.coordinator.core.commands import Command, DeleteWorkload, PutWorkload, StartWorkloads, StopWorkloads
 from cloudless.coordinator.core.health.liveness import RETURN_MS_MIN
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm.registry import COMMANDS, Batch
 from cloudless.coordinator.volumes.snapshots.captures import free_name
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot, PutVolumeSnapshot
-from cloudless.coordinator.workloads.core.image_digests import digests_of
+from cloudless.coordinator.workloads.core.image_digests import digests_of, used_by
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.coordinator.workloads.core.records.rollouts import images_differ
 from cloudless.coordinator.workloads.core.records.runs import is_unfinished
-from cloudless.core.model import Event, Severity
+from cloudless.core.model import Event, Severity, WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.labels import COMPOSE_ONE_OFF
 from cloudless.errors import CloudlessError
-from cloudless.resources.app.model import App
+from cloudless.resources.app.model import App, AppRevision
 from cloudless.resources.app.updates import (
     TIMEOUT_MS,
     AppUpdate,
     AppUpdatePhase,
     AppUpdateState,
     AppUpdateVolume,
-    AppUpdateWorkload,
+    subject_of,
 )
 from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volumesnapshot.model import VolumeSnapshot, VolumeSnapshotSpec
@@ -70,13 +71,14 @@ class Draft:
         """Discards the collected commands and events, and returns to the app's stored update state."""
         self.stored = self.app.update or AppUpdateState()
         self.commands: list[Command] = []
+        self._revision: list[Command] = []
         self._advance = AdvanceAppUpdate(self.namespace, self.name, self.index)
 
     def entry(self) -> Batch | None:
         """Returns the step's log entry, or None if the step changes nothing."""
         if self.stored == (self.app.update or AppUpdateState()) and not self.commands:
             return None
-        return Batch.of((replace(self._advance, state=self.stored), *self.commands))
+        return Batch.of((*self._revision, replace(self._advance, state=self.stored), *self.commands))
 
     def refusal(self) -> str:
         """Returns why the log would refuse the entry, as for a quota; empty if it would not."""
@@ -93,6 +95,8 @@ class Draft:
         """Appends a new update with the next number, and drops aborted and old ones from the history."""
         number, now_ms = self.update.number + 1 if self.stored.updates else 1, self.deadlines.now_ms
         update = replace(update, number=number, id=self.index, started_at_ms=now_ms, phase_since_ms=now_ms)
+        if (running := self.stored.running) is not None:
+            self.end(AppUpdatePhase.FAILED, f"{subject_of(running)} was not verified, because another change followed")
         # Aborted updates go first, so that they do not displace the one that an undo needs.
         earlier = [past for past in self.stored.updates if past.revision or past.was_asked_to_return]
         self.stored = replace(self.stored, updates=(*earlier, update)[-_UPDATES_KEPT:], obstacle="")
@@ -143,9 +147,14 @@ class Draft:
 
     # Workloads
 
+    def to_stop(self) -> list[WorkloadRecord]:
+        """Returns the workloads that must not run during the update's restore."""
+        stops = self.update.stops
+        return [record for name, record in self.records.items() if name in stops or not stops]
+
     def stop(self, reason: str = STOP_REASON) -> None:
-        """Adds a command that stops the app's workloads which are not yet stopped for this reason."""
-        if names := tuple(name for name, record in self.records.items() if reason not in record.stopped_by):
+        """Adds a command that stops those, unless they are stopped for this reason already."""
+        if names := tuple(record.metadata.name for record in self.to_stop() if reason not in record.stopped_by):
             self.commands.append(StopWorkloads(self.namespace, names, reason))
 
     def start(self) -> None:
@@ -169,22 +178,16 @@ class Draft:
             replica.finished and not replica.stopping for replica in self.state.replicas_of(self.namespace, workload)
         )
 
-    def switch(self, *, new: bool, cause: str) -> None:
-        """Gives the workloads the update's new or old digests, as a revision."""
-        images = {image.reference: image.after if new else image.before for image in self.update.images}
-        wanted: Mapping[str, Mapping[str, str]] = {
-            workload.name: {tag: images[tag] for tag in workload.images} if new else workload.images
-            for workload in self.update.workloads
-            if workload.name in self.records
-        }
-        workloads = tuple(
-            AppUpdateWorkload(name, images=digests)
-            for name, digests in wanted.items()
-            if images_differ(digests_of(self.records[name]), digests)
-        )
-        if workloads or images_differ(self.app.current.images, images):
-            images = {**self.app.current.images, **images}
-            self._advance = replace(self._advance, workloads=workloads, images=images, cause=cause)
+    def switch(self, revision: AppRevision, digests: Mapping[str, Mapping[str, str]]) -> None:
+        """Adds a revision that differs from the current one only in the `digests` of these workloads."""
+        self._revision.append(AddAppRevision(self.namespace, self.name, revision))
+        for name, wanted in digests.items():
+            if (record := self.records.get(name)) is not None and images_differ(digests_of(record), wanted):
+                merged = {**digests_of(record), **used_by(record.spec, wanted)}
+                self._revision.append(PutWorkload(record.metadata, record.spec, record.revision, image_digests=merged))
+
+    def mark_rolled_back(self, workloads: Iterable[str]) -> None:
+        self._advance = replace(self._advance, rolled_back=tuple(name for name in workloads if name in self.records))
 
     # Volumes
 
@@ -198,15 +201,13 @@ class Draft:
         found = self.state.table(VolumeSnapshot).get((self.namespace, name))
         return None if found is None or found.deleting else found
 
-    def take_snapshot(self, of: AppUpdateVolume, purpose: str) -> None:
-        """Requests a snapshot of the volume. `purpose` is also the field of `of` that gets the snapshot's name."""
+    def keep_present_data(self, of: AppUpdateVolume) -> None:
+        """Requests the snapshot of the data that a restore is about to replace."""
         key, table = (self.namespace, of.name), self.state.table(VolumeSnapshot)
-        metadata = free_name(table, key, f"update-{self.update.number}-{purpose}")
-        metadata = replace(metadata, labels={volumes.OF_APP: self.name, volumes.PURPOSE: purpose})
-        stopped = purpose == volumes.KEPT or (purpose == volumes.BEFORE and not of.shared)
-        self.commands.append(PutVolumeSnapshot(metadata, VolumeSnapshotSpec(of.name), 0, stopped))
-        epoch = self.state.table(PersistentVolume)[key].status.epoch
-        self.change_volume(of.name, epoch=epoch, **{purpose: metadata.name})
+        metadata = free_name(table, key, f"update-{self.update.number}-{volumes.KEPT}")
+        metadata = replace(metadata, labels={volumes.OF_APP: self.name, volumes.PURPOSE: volumes.KEPT})
+        self.commands.append(PutVolumeSnapshot(metadata, VolumeSnapshotSpec(of.name), 0, True))
+        self.change_volume(of.name, epoch=self.state.table(PersistentVolume)[key].status.epoch, kept=metadata.name)
 
     def delete_snapshot(self, name: str) -> None:
         """Adds a command that deletes the snapshot, unless it is missing or already being deleted."""

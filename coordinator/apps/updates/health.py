@@ -15,7 +15,6 @@ from cloudless.resources.app.updates import AppUpdateWorkload
 
 RUNNING, COMPLETED, STOPPED = "Running", "Completed", "Stopped"  # the conditions of a workload before an update
 AVAILABLE: Final = "Available"  # running or completed
-_CRASHES: Final = 3
 
 
 class Unhealthy(NamedTuple):
@@ -70,6 +69,8 @@ def expected_of(record: WorkloadRecord) -> str:
 def finding_of(state: State, record: WorkloadRecord, condition: str) -> Unhealthy | None:
     """Returns why the workload is not healthy now, or None. A service must keep running, and a one-shot must
     succeed."""
+    if is_asleep(record) and record.sleep is not None and record.sleep.generation == record.generation:
+        return None  # only an available workload goes to sleep
     name, status = record.metadata.name, workload_status(state, record)
     replicas = [replica for replica in replicas_of(state, [record]) if not replica.stopping]
     current = [replica for replica in replicas if replica.generation == record.generation]
@@ -110,19 +111,28 @@ def findings(
     return sorted(found, key=lambda finding: (not finding.final, not finding.own))
 
 
-def crash_loop(replicas: Sequence[Replica], *, since_ms: int, settle_ms: int) -> Unhealthy | None:
-    """Returns a finding for a replica that still crashes when all others have been ready for `settle_ms`. Before that,
-    it may only be missing its database."""
+def crash_loop(state: State, replicas: Sequence[Replica], *, changed_ms: int, settle_ms: int) -> Unhealthy | None:
+    """Returns a finding for a replica that keeps crashing although the others work. Until then, it may only be missing
+    its database. One that has started since `changed_ms` without a health check counts as working after `settle_ms`."""
     calm = [replica for replica in replicas if replica.node_id and not replica.status.restart_count]
     if any(replica.status.phase not in (ReplicaPhase.READY, ReplicaPhase.SUCCEEDED) for replica in calm):
         return None
-    after_ms = max((since_ms, *(replica.phase_since_ms for replica in calm))) + settle_ms
+    started = (replica for replica in calm if replica.phase_since_ms >= changed_ms)
+    working = (replica.phase_since_ms + (0 if _is_checked(state, replica) else settle_ms) for replica in started)
+    after_ms = max(working, default=changed_ms)
     for replica in replicas:
-        for container in replica.status.containers:
-            if (
-                container.reason == CRASH_LOOP
-                and container.restart_count >= _CRASHES
-                and container.finished_at_ms >= after_ms
-            ):
+        is_current = replica.generation == state.workloads[replica.namespace, replica.workload].generation
+        for container in replica.status.containers if is_current else ():
+            began_ms = container.started_at_ms or container.finished_at_ms
+            if container.reason == CRASH_LOOP and container.finished_at_ms and began_ms >= after_ms:
                 return Unhealthy(replica.workload, describe_failure(replica), final=True)
     return None
+
+
+def _is_checked(state: State, replica: Replica) -> bool:
+    """Returns whether the replica has completed, or is ready only once a check has passed."""
+    spec = state.spec_of(replica)
+    containers = spec.containers if spec else ()
+    return replica.finished or any(
+        each.readiness_probe or (each.health_check and each.health_check.test) for each in containers
+    )

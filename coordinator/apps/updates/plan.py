@@ -1,12 +1,11 @@
-"""Plans the next log entry for the updates of one app: a step, the schedule, or the retention of snapshots."""
+"""Plans the next log entry for the updates of one app: a step, or the schedule."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from cloudless.coordinator.apps.updates import advancing, starting, volumes
+from cloudless.coordinator.apps.updates import advancing, starting
 from cloudless.coordinator.apps.updates.draft import TEXT_MAX, Draft
-from cloudless.coordinator.volumes.core.inventory import is_available
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import AHEAD_MS
 from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
@@ -23,7 +22,6 @@ _ABANDONED: Final = (
     AppUpdatePhase.ABORTED,
 )
 _RECENT_MS: Final = 60_000  # enough for an election
-_UNAVAILABLE_POLL_MS: Final = 60_000  # the return of a volume marks no app
 
 
 class Question(NamedTuple):
@@ -73,16 +71,6 @@ def plan(draft: Draft, answer: Answer | None, *, leading_since_ms: int) -> None:
         if not _is_counting(draft):
             _restart_schedule(draft)
         starting.forget_outdated(draft)
-        if draft.stored.updates:
-            _prune_snapshots(draft)
-
-
-def _prune_snapshots(draft: Draft) -> None:
-    """Adds deletions of the app's expired snapshots, and polls again while a volume is unavailable."""
-    for snapshot in volumes.expired_snapshots(draft.state, draft.app):
-        draft.delete_snapshot(snapshot.metadata.name)
-    if not all(is_available(draft.state, volume) for volume in volumes.written_volumes(draft.state, draft.app)):
-        draft.deadlines.passed(draft.deadlines.now_ms + _UNAVAILABLE_POLL_MS)
 
 
 def _schedule_of(draft: Draft) -> str:

@@ -48,7 +48,7 @@ class PreparationLoop(ReconcileLoop[State, WorkloadKey]):
         )
         self._fetch = fetch
         self._pulls: dict[WorkloadKey, _Pull] = {}
-        self._waiting: set[WorkloadKey] = set()  # for siblings or snapshots
+        self._waiting: set[WorkloadKey] = set()  # for siblings, stops or snapshots
 
     def begin_term(self) -> None:
         """Forgets the pulls and the waiting workloads, and begins the leader's term."""
@@ -63,7 +63,7 @@ class PreparationLoop(ReconcileLoop[State, WorkloadKey]):
                 record = batch.state.workloads.get(key := (change.namespace, change.key))
                 if record is not None and record.preparation is not None:
                     found.append(key)
-            if self._waiting and change.kind in ("workload", "volumesnapshot"):
+            if self._waiting and change.kind in ("workload", "replica", "volumesnapshot"):
                 found += sorted(waiter for waiter in self._waiting if waiter[0] == change.namespace)
         return found
 

@@ -1,37 +1,40 @@
 """Plans the steps between a workload's new generation and its rollout, whichever write made that generation.
 
-    Pulling -> Snapshotting, or Waiting if its own images stay -> the rollout
+    Pulling -> its restore point (`saving`), or Waiting if only its siblings need one -> the rollout
 
 Waiting is followed by Snapshotting of single volumes if the generation would replace uploaded files in them.
 
-The workloads of one revision of an app take each step together. Nothing is stopped, and a later write is never
-refused: it begins the preparation again.
+The workloads of one revision of an app take each step together. A later write is never refused: it begins the
+preparation again.
 """
 
 from typing import Final
 
+from cloudless.coordinator.apps.core.history import SEQUENCE_SCHEMA
 from cloudless.coordinator.apps.core.members import workloads_of
+from cloudless.coordinator.apps.updates import saving
 from cloudless.coordinator.apps.updates.draft import TEXT_MAX
-from cloudless.coordinator.apps.updates.revision_snapshots import RevisionSnapshots, Step
-from cloudless.coordinator.apps.updates.state import AdvancePreparation
+from cloudless.coordinator.apps.updates.revision_snapshots import RevisionSnapshots
+from cloudless.coordinator.apps.updates.state import SAVING
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.volumes.core.inventory import claims
+from cloudless.coordinator.volumes.core.inventory import claims, has_volumes
+from cloudless.coordinator.volumes.core.writers import writable
 from cloudless.coordinator.workloads.core import preparation
-from cloudless.coordinator.workloads.core.preparation import NO_SNAPSHOT, PULLING, SNAPSHOTTING, WAITING
+from cloudless.coordinator.workloads.core.preparation import PULLING, SNAPSHOTTING, WAITING
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
+from cloudless.coordinator.workloads.core.records.resources import template_of
 from cloudless.coordinator.workloads.core.records.rollouts import revision_of
 from cloudless.coordinator.workloads.core.start_obstacles import UNPLACEABLE, Fetched, StartObstacle, start_obstacle
-from cloudless.core.model import Preparation, WorkloadRecord
+from cloudless.core.model import Preparation, WorkloadRecord, WorkloadRevision
 from cloudless.core.replacing import replace
-from cloudless.core.spec import WorkloadType
+from cloudless.core.spec import WorkloadType, all_containers
 from cloudless.core.syntax.labels import APP, COMPOSE_PROJECT
 from cloudless.resources.app.model import App
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 
 _GRACE_MS: Final = 2_000  # for the other writes of the same command, such as a secret that follows its workload
-_NAMED_MAX: Final = 5
-_CAUSE_MIN: Final = 200  # characters
 
 
 class Preparing:
@@ -55,6 +58,10 @@ class Preparing:
         return self._guards and self._obstacle is None
 
     @property
+    def _is_held(self) -> bool:
+        return self._stored.step in saving.STEPS and bool(self._stored.reason)
+
+    @property
     def needs_comparison(self) -> bool:
         """Returns whether `plan` needs to know which uploaded files would be replaced."""
         return self._stored.step == WAITING and bool(preparation.uploads_at_stake(self._state, self._record))
@@ -62,18 +69,23 @@ class Preparing:
     def plan(self, fetched: Fetched | None, *, progress: str = "") -> list[Command]:
         """Returns the commands of the preparation's next step. `fetched` is the nodes' answer, or None while there is
         none."""
-        if self._stored.step != WAITING and (away := self._absent_node()):
+        if self._stored.step != WAITING and not self._is_held and (away := self._absent_node()):
             return self._change(reason="", message=f"waits for node {away}, which is unreachable")
         if self._stored.step == PULLING:
             return self._pulling(fetched if self.needs_images else Fetched(), progress)
         group = self._group()
-        for name, other in self._siblings(group):
-            if other.step == PULLING or (other.step, self._stored.step) == (SNAPSHOTTING, WAITING):
-                return self._change(message=f"waits for the new version of workload {name}")
+        siblings = self._siblings(group)
+        for name, other in siblings:
+            if other.step == PULLING or (other.step in saving.STEPS and self._stored.step == WAITING):
+                return [] if self._is_held else self._change(message=f"waits for the new version of workload {name}")
         if self._stored.step == WAITING:
             return self._compared(fetched if self.needs_comparison else Fetched())
-        step = RevisionSnapshots(self._state, self._record, group, self._app).plan(self._index, self._deadlines)
-        return [*step.commands, *self._after(step)]
+        others = {name for name, other in siblings if other.step in saving.STEPS and not other.volumes}
+        members = [record for record in group if record.metadata.name in others and not self._stored.volumes]
+        if any(member.metadata.name < self._record.metadata.name for member in members):
+            return []  # the first one plans for all
+        arguments = self._state, [self._record, *members], group, self._app
+        return saving.Saving(*arguments, index=self._index, deadlines=self._deadlines).plan()
 
     def _compared(self, fetched: Fetched | None) -> list[Command]:
         """Plans the step after the comparison of uploaded files: snapshots if any would be replaced, or else the
@@ -83,20 +95,16 @@ class Preparing:
         if fetched.unanswered:
             return self._change(message=fetched.unanswered[:TEXT_MAX])
         if not fetched.replaced:
-            return [self._advance(None)]
-        return self._change(step=SNAPSHOTTING, since_ms=self._deadlines.now_ms, message="", volumes=fetched.replaced)
+            return [saving.advance(self._record, None)]
+        return self._enter(SNAPSHOTTING, volumes=fetched.replaced)
 
-    def _after(self, step: Step) -> list[Command]:
-        """Plans what follows a step of the snapshots: waiting, the rollout, or the failure of a commit that lacks
-        one."""
-        if step.waiting:  # a failure stands during the next attempt, or the revision would never get its verdict
-            return [] if self._stored.reason else self._change(message=step.waiting)
-        if not step.missed or self._app is None or not _is_unattended(self._app, self._record):
-            return [self._advance(None, step.warning)]
-        flags = " ".join(f"--exclude-volume {name}" for name in list(step.missed)[:_NAMED_MAX])
-        policy = f"cloudlessctl app update-policy {self._app.metadata.name} -n {self._namespace} {flags}"
-        remedy = f"; a commit needs one: fix that or run `{policy}`, and then `app sync`; or deploy it by hand"
-        return self._fail(StartObstacle(NO_SNAPSHOT, step.warning[: max(_CAUSE_MIN, TEXT_MAX - len(remedy))] + remedy))
+    def _enter(self, step: str, *, volumes: tuple[str, ...] = ()) -> list[Command]:
+        """Begins a step. The snapshots of an earlier attempt at it go, because the previous version has run since."""
+        after = replace(
+            self._stored, step=step, since_ms=self._deadlines.now_ms, reason="", message="", volumes=volumes
+        )
+        planned = RevisionSnapshots(self._state, [replace(self._record, preparation=after)], self._group(), self._app)
+        return [*(planned.pruning(with_attempts=True) if step != WAITING else ()), saving.advance(self._record, after)]
 
     def _pulling(self, fetched: Fetched | None, progress: str) -> list[Command]:
         """Plans the step Pulling: reports its progress or failure, or moves on once the nodes have the images."""
@@ -110,14 +118,21 @@ class Preparing:
         if fetched.unanswered:
             return self._change(reason="", message=fetched.unanswered[:TEXT_MAX])
         group = self._group()
-        planned = RevisionSnapshots(self._state, self._record, group, self._app)
-        saves = self._has_other_images(fetched) and (planned.volumes or planned.uncovered)
-        is_done = not saves and not preparation.uploads_at_stake(self._state, self._record)
+        planned = RevisionSnapshots(self._state, [self._record], group, self._app)
+        if self._has_other_images(fetched) and (planned.volumes or planned.uncovered):
+            return self._enter(SNAPSHOTTING)
+        if planned.volumes and self._may_treat_data_otherwise():
+            return self._enter(SAVING)
+        is_done = not preparation.uploads_at_stake(self._state, self._record)
         if is_done and all(other.step == WAITING for _, other in self._siblings(group)):
-            return [self._advance(None)]
-        return self._change(
-            step=SNAPSHOTTING if saves else WAITING, since_ms=self._deadlines.now_ms, reason="", message=""
-        )
+            return [saving.advance(self._record, None)]
+        return self._enter(WAITING)
+
+    def _may_treat_data_otherwise(self) -> bool:
+        """Returns whether an app's new settings need a restore point, although its images stay."""
+        is_possible = self._app is not None and versions.schema_of_all(self._state) >= SEQUENCE_SCHEMA
+        old = revision_of(self._record, self._stored.previous)
+        return is_possible and old is not None and may_treat_data_otherwise(old, self._record.history[-1])
 
     def _has_other_images(self, fetched: Fetched) -> bool:
         """Returns whether the new generation has other images than those that run. Only the nodes know whether a tag
@@ -165,19 +180,12 @@ class Preparing:
         return self._change(reason=obstacle.reason[:63], message=obstacle.message[:TEXT_MAX])
 
     def _change(self, **fields: object) -> list[Command]:
-        """Returns the command that sets these fields of the preparation, or none if that changes nothing."""
-        after = replace(self._stored, **fields)
-        return [] if after == self._stored else [self._advance(after)]
-
-    def _advance(self, after: Preparation | None, warning: str = "") -> AdvancePreparation:
-        """Returns the command that replaces the preparation with `after`. None ends it, and so starts the rollout."""
-        name, generation = self._record.metadata.name, self._record.generation
-        return AdvancePreparation(self._namespace, name, generation, self._stored, after, warning[:TEXT_MAX])
+        return saving.change([self._record], **fields)
 
 
-def _is_unattended(app: App, record: WorkloadRecord) -> bool:
-    """Returns whether a commit made the newest generation, and no user has deployed the app since."""
-    made_at_ms = record.history[-1].created_at_ms
-    return app.current.unattended and any(
-        revision.unattended and revision.created_at_ms == made_at_ms for revision in app.history
-    )
+def may_treat_data_otherwise(old: WorkloadRevision, new: WorkloadRevision) -> bool:
+    """Returns whether a workload gets another command, or any other setting while it can write a volume."""
+    if has_volumes(writable(new.spec)):
+        return template_of(old.spec) != template_of(new.spec)
+    before, after = ([(each.command, each.args) for each in all_containers(side.spec)] for side in (old, new))
+    return before != after

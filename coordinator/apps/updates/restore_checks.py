@@ -5,7 +5,6 @@ import contextlib
 from collections.abc import Sequence
 from typing import Final
 
-from cloudless.coordinator.apps.updates.advancing import ONLY_WHILE_RUNNING
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.backend import Backend, derived_id
 from cloudless.coordinator.volumes.core.snapshots import capture_obstacle, snapshots_of
@@ -16,6 +15,7 @@ from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.resources.app.updates import AppUpdateVolume
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeSnapshot, VolumeSnapshotSpec
 
+_ONLY_WHILE_RUNNING: Final = ("PauseExceeded", "HookFailed", "VolumeFull", "NodeDiskFull")  # causes of failures
 _POLL_S: Final = 0.25
 _STUCK_S: Final = 8  # for which a capture may retry an error
 _TRIAL_S: Final = 60  # a capture that has met no error by then is only large
@@ -66,7 +66,7 @@ def _outcome(state: State, namespace: str, volume: str, name: str) -> tuple[bool
     if trial is None or trial.status.phase is SnapshotPhase.READY:
         return True, ""
     if trial.status.phase is SnapshotPhase.FAILED:
-        return True, "" if trial.status.reason in ONLY_WHILE_RUNNING else trial.status.message
+        return True, "" if trial.status.reason in _ONLY_WHILE_RUNNING else trial.status.message
     running = (
         snapshot.status.progress for snapshot in snapshots_of(state, namespace, volume)
     )  # it may wait for another

@@ -1,14 +1,16 @@
-"""Plans the way back from an update: to the old images, and to the old data if that was asked for.
+"""Plans the way back from a revision, and the restore of an app, once the old version has been written.
 
 The app stays stopped until every volume is restored. No volume is restored until the present data of all is in
 snapshots. A step that fails is retried: the old images must not start on a mixture of old and new data.
 """
 
+from collections.abc import Mapping
 from typing import Final
 
 from cloudless.aio.backoff import exponential_delay
 from cloudless.coordinator.apps.updates import health, volumes
 from cloudless.coordinator.apps.updates.draft import TEXT_MAX, Draft
+from cloudless.coordinator.apps.updates.state import AdvancePreparation
 from cloudless.coordinator.apps.updates.verdict import judge
 from cloudless.coordinator.volumes.core.checks import running_check
 from cloudless.coordinator.volumes.core.inventory import holders
@@ -28,8 +30,8 @@ from cloudless.coordinator.workloads.core.stops import USER
 from cloudless.coordinator.workloads.core.waking import is_asleep
 from cloudless.core.model import Severity
 from cloudless.errors import FailedPrecondition
+from cloudless.resources.app.updates import AppUpdate, AppUpdateVolume
 from cloudless.resources.app.updates import AppUpdatePhase as Phase
-from cloudless.resources.app.updates import AppUpdateVolume
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.partial import damage_of
 from cloudless.resources.volume.transfer import TransferPhase
@@ -43,7 +45,8 @@ def require_return(draft: Draft) -> None:
     """Raises FailedPrecondition (CannotStart) if a workload of the app works, but could not start again once the app
     has been stopped for the way back."""
     state, now_ms = draft.state, draft.deadlines.now_ms
-    for name, record in draft.records.items():
+    for record in draft.to_stop():
+        name = record.metadata.name
         if is_working(state, record) and (obstacle := start_obstacle(state, record, now_ms=now_ms)) is not None:
             raise FailedPrecondition(
                 f"app {draft.name} keeps running, because workload {name} could not start again: {obstacle.message}",
@@ -52,27 +55,18 @@ def require_return(draft: Draft) -> None:
             )
 
 
-def revert_or_abandon(draft: Draft, cause: str) -> None:
-    """Reverts a failed update, or ends it if that would stop a workload that could not start again."""
-    try:
-        if draft.update.volumes:
-            require_return(draft)
-    except FailedPrecondition as error:
-        abandon(draft, f"{cause[:TEXT_MAX]}; {error.message}")
-    else:
-        revert(draft, cause)
-
-
-def revert(draft: Draft, cause: str) -> None:
-    """Switches the app back to its old images, and stops it first if the update protects volumes."""
+def revert(draft: Draft, cause: str, *, unprepared: Mapping[str, int] | None = None) -> None:
+    """Stops the app if the update restores volumes. `unprepared`: the generations, by workload, that then start without
+    their preparation, which would run the outgoing version on the old data."""
     update = draft.update
-    draft.switch(new=False, cause=f"rollback of update {update.undoes or update.number}")
-    if update.volumes:
+    restores = update.restore_data and bool(update.volumes)
+    if restores:
         draft.stop()
+        draft.commands += (AdvancePreparation(draft.namespace, *pair) for pair in (unprepared or {}).items())
     else:
         draft.start()
-    draft.enter(Phase.REVERTING if update.volumes else Phase.RECOVERING, cause=cause[:TEXT_MAX])
-    goal = "an earlier state" if update.restores else "the old images"
+    draft.enter(Phase.REVERTING if restores else Phase.RECOVERING, cause=cause[:TEXT_MAX])
+    goal = "an earlier state" if update.restores else _old_version(update)
     draft.emit("update_reverting", f"returns to {goal}: {draft.update.cause}", Severity.WARNING)
 
 
@@ -81,7 +75,7 @@ def restore(draft: Draft) -> None:
     draft.stop()  # also a workload that was added or started meanwhile
     if draft.commands:
         return
-    if running := health.still_running(draft.state, draft.records.values()):
+    if running := health.still_running(draft.state, draft.to_stop()):
         draft.wait(health.not_stopped(draft.state, running))
     elif draft.update.restore_data and draft.update.phase is Phase.REVERTING:
         draft.enter(Phase.RESTORING)
@@ -163,7 +157,7 @@ def _keep(draft: Draft, held: AppUpdateVolume, volume: PersistentVolume) -> str:
         if status.phase is SnapshotPhase.FAILED or status.history == history_of(volume):
             draft.delete_snapshot(held.kept)  # the volume has all of it
         draft.change(retries=draft.update.retries + 1)
-    draft.take_snapshot(held, volumes.KEPT)
+    draft.keep_present_data(held)
     return waiting
 
 
@@ -193,6 +187,13 @@ def _verify(draft: Draft, kept: VolumeSnapshot) -> str | None:
 
 def recover(draft: Draft, leading_since_ms: int) -> None:
     """Judges the app after its return, and ends the update as rolled back if it is healthy, or else as failed."""
+    update = draft.update
+    if update.revision and draft.app.current.number > update.revision + 1:
+        draft.end(
+            Phase.ROLLED_BACK, f"{failed_part(update)} failed ({update.cause}), and another revision has followed"
+        )
+        draft.change(phase_since_ms=update.phase_since_ms)  # so that the new revision counts as the answer to it
+        return
     active = {name for name, record in draft.records.items() if is_asleep(record) or not record.stopped_by}
     healthy_before = (health.RUNNING, health.COMPLETED, health.AVAILABLE)
     watched = [
@@ -200,7 +201,8 @@ def recover(draft: Draft, leading_since_ms: int) -> None:
         for workload in draft.update.workloads
         if workload.condition in healthy_before and workload.name in active
     ]
-    healthy, failure = judge(draft, watched, leading_since_ms=leading_since_ms)
+    is_proven = not update.was_asked_to_return and all(held.restored for held in update.volumes)
+    healthy, failure = judge(draft, watched, leading_since_ms=leading_since_ms, is_proven=is_proven)
     if failure is not None:
         why = f"workload {failure.workload}: {failure.message}"[:TEXT_MAX]
         draft.end(Phase.FAILED, f"{_summary(draft)}, but is not healthy: {why}")
@@ -212,7 +214,7 @@ def abandon(draft: Draft, why: str) -> None:
     """Ends an update that has changed images. If its data may be a mixture, the app stays stopped for a user."""
     _note_restored(draft)
     update = draft.update
-    if update.phase is Phase.VERIFYING:
+    if update.phase in (Phase.SNAPSHOTTING, Phase.VERIFYING):
         draft.end(Phase.FAILED, f"update {update.number} was not verified, and the app keeps its new images: {why}")
         return
     is_unfinished = update.restore_data and not all(held.restored for held in update.volumes)
@@ -230,21 +232,29 @@ def abandon(draft: Draft, why: str) -> None:
     draft.end(Phase.FAILED, f"{_summary(draft)}; {rest}, because {why}")
 
 
+def failed_part(update: AppUpdate) -> str:
+    return f"update {update.number}" if update.images else f"revision {update.revision}"
+
+
+def _old_version(update: AppUpdate) -> str:
+    return "the old images" if update.images or update.was_asked_to_return else "the previous version"
+
+
 def _summary(draft: Draft) -> str:
-    """Describes why the app has returned, and which images and data it has now."""
+    """Describes why the app has returned, and which version and data it has now."""
     update = draft.update
     restored = [held.name for held in update.volumes if held.restored]
     outside = volumes.unprotected(draft.state, draft.app, (held.name for held in update.volumes))
-    data = " on the data that the new ones left" if update.volumes or outside else ""
-    if restored and outside:
-        data = f", and only volume {', '.join(restored)} was restored"
-    elif restored:
-        data = " and the old data" + ("" if len(restored) == len(update.volumes) else f" of only {', '.join(restored)}")
-    if outside and update.restore_data:
-        data += f"; not restored, because no snapshot has it: {', '.join(outside)[:TEXT_MAX]}"
     if update.restores:
         left = f"; not restored: {', '.join(outside + [held.name for held in update.volumes if not held.restored])}"
         is_whole = not outside and len(restored) == len(update.volumes)
         return update.cause + ("; the app has its data" if is_whole else left[:TEXT_MAX])
-    lead = update.cause if update.was_asked_to_return else f"update {update.number} failed ({update.cause})"
-    return f"{lead}; the app has the old images{data}"
+    data = f" on the data that the new {'ones' if update.images else 'one'} left" if update.volumes or outside else ""
+    if restored and outside:
+        data = f", and only volume {', '.join(restored)} was restored"
+    elif restored:
+        data = " and the old data" + ("" if len(restored) == len(update.volumes) else f" of only {', '.join(restored)}")
+    if outside and update.restore_data and not update.stops:
+        data += f"; not restored, because no snapshot has it: {', '.join(outside)[:TEXT_MAX]}"
+    lead = update.cause if update.was_asked_to_return else f"{failed_part(update)} failed ({update.cause})"
+    return f"{lead}; the app has {_old_version(update)}{data}"

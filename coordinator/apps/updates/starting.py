@@ -7,14 +7,13 @@ from typing import NamedTuple
 from cloudless.changes import planner
 from cloudless.changes.change import Change, Intent
 from cloudless.changes.finding import refusal
-from cloudless.coordinator.apps.core.history import ROLLBACK, require_no_update
-from cloudless.coordinator.apps.updates import health, reverting, routes, volumes
+from cloudless.coordinator.apps.core.history import ROLLBACK, SEQUENCE_SCHEMA, require_no_update
+from cloudless.coordinator.apps.updates import health, retention, reverting, volumes
 from cloudless.coordinator.apps.updates.draft import FAILED_KEPT, TEXT_MAX, Draft
 from cloudless.coordinator.apps.updates.revision_snapshots import taken_before
-from cloudless.coordinator.apps.updates.state import AdvancePreparation
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.changes import StoredState
-from cloudless.coordinator.volumes.core.snapshots import is_usable
 from cloudless.coordinator.workloads.core.image_digests import digests_of
 from cloudless.coordinator.workloads.core.preparation import running_generation, stops_first
 from cloudless.coordinator.workloads.core.records.rollouts import images_differ
@@ -81,7 +80,7 @@ def forget_outdated(draft: Draft) -> None:
 def blame_rolled_back(draft: Draft) -> None:
     """Records the images that a user has just left with `app rollback` as failed, so that the schedule avoids them."""
     *earlier, current = draft.app.history or (draft.app.current,)
-    if earlier and (current.returns_to or current.cause.startswith(ROLLBACK)):  # before log schema 18, only the cause
+    if earlier and current.cause.startswith(ROLLBACK):
         left = [
             digest for tag, digest in sorted(earlier[-1].images.items()) if current.images.get(tag, digest) != digest
         ]
@@ -90,13 +89,14 @@ def blame_rolled_back(draft: Draft) -> None:
 
 def interrupted(draft: Draft, found: Found) -> list[WorkloadRecord]:
     """Returns the workloads whose replicas an update to these digests would end."""
-    changing = [record for record in members(draft) if images_differ(digests_of(record), found.digests)]
-    return list(draft.records.values()) if changing and volumes.protected_volumes(draft.state, draft.app) else changing
+    return [record for record in members(draft) if images_differ(digests_of(record), found.digests)]
 
 
 def begin(draft: Draft, *, actor: str, restore_data: bool) -> None:
     """Begins an update to the available images. Raises FailedPrecondition (UpdateInProgress, UpdateImpossible)."""
-    require_no_update(draft.app)
+    require_no_update(draft.app, in_any_phase=True)
+    if versions.schema_of_all(draft.state) < SEQUENCE_SCHEMA:
+        raise _impossible(draft, "the upgrade of the coordinators has not finished", "finish it first")
     changing = members(draft)
     # Nothing would show whether the new image of a stopped workload works.
     in_use = {tag for record in changing if is_asleep(record) or not record.stopped_by for tag in digests_of(record)}
@@ -117,15 +117,18 @@ def begin(draft: Draft, *, actor: str, restore_data: bool) -> None:
         for record in changing
     )
     update = AppUpdate(phase=AppUpdatePhase.PULLING, actor=actor, restore_data=restore_data, images=images)
-    keys = [("Workload", draft.namespace, workload.name) for workload in workloads]
-    update = replace(update, watched_routes=routes.watched(draft.state, draft.namespace, keys, ()))
-    protected = volumes_to_protect(draft, restore_data=restore_data)
-    require_restartable(draft, new)
-    draft.add(replace(update, workloads=workloads, volumes=protected))
+    require_possible(draft, new, restore_data=restore_data)
+    draft.add(replace(update, workloads=workloads))
     draft.emit("update_started", f"update {draft.update.number}: new images for {_list_references(images)}")
 
 
-def require_restartable(draft: Draft, digests: Mapping[str, str]) -> None:
+def require_possible(draft: Draft, digests: Mapping[str, str], *, restore_data: bool) -> None:
+    """Raises FailedPrecondition (UpdateImpossible) if an update to these digests is known to fail."""
+    _require_snapshots(draft, restore_data=restore_data)
+    _require_restartable(draft, digests)
+
+
+def _require_restartable(draft: Draft, digests: Mapping[str, str]) -> None:
     """Passes an update to the planner. Raises FailedPrecondition (UpdateImpossible) if it would end a replica whose
     successor is known not to start, because the old image would then not start either."""
     state, now_ms = draft.state, draft.deadlines.now_ms
@@ -140,15 +143,13 @@ def require_restartable(draft: Draft, digests: Mapping[str, str]) -> None:
             raise _impossible(draft, f"workload {name} could not start again: {obstacle.message}", "correct that first")
 
 
-def volumes_to_protect(draft: Draft, *, restore_data: bool) -> tuple[AppUpdateVolume, ...]:
-    """Returns the volumes that an update takes snapshots of. Raises FailedPrecondition (UpdateImpossible) unless each
-    can get a snapshot and, if asked, be restored."""
+def _require_snapshots(draft: Draft, *, restore_data: bool) -> None:
+    """Raises FailedPrecondition (UpdateImpossible) unless each volume can get a snapshot and, if asked, be restored."""
     state, app = draft.state, draft.app
     written = [volume.metadata.name for volume in volumes.written_volumes(state, app)]
     if unknown := [name for name in draft.policy.exclude_volumes if draft.volume(name) is None]:
         what = f"its settings exclude volume {unknown[0]}, which does not exist"
         raise _impossible(draft, what, f"correct excludeVolumes; the app writes {', '.join(written[:20]) or 'none'}")
-    found = []
     for volume in volumes.protected_volumes(state, app):
         name = volume.metadata.name
         exclude = f"update without it: cloudlessctl app update-policy {draft.name} --exclude-volume {name}"
@@ -156,54 +157,25 @@ def volumes_to_protect(draft: Draft, *, restore_data: bool) -> tuple[AppUpdateVo
             raise _impossible(draft, why, f"see `cloudlessctl describe volume {name}`")
         if restore_data and (why := volumes.restore_obstacle(state, app, volume)):
             raise _impossible(draft, why, f"add --no-restore-data, or {exclude}")
-        found.append(AppUpdateVolume(name, shared=bool(volumes.outside_users(state, app, name))))
-    return tuple(found)
-
-
-def begin_undo(draft: Draft, *, actor: str) -> None:
-    """Begins the return to the images and data from before the latest update that ran. Raises FailedPrecondition."""
-    require_no_update(draft.app)
-    last = next((update for update in reversed(draft.stored.updates) if update.revision), None)
-    if last is None:
-        raise _no_undo(
-            "it has had no update, and its latest images have no snapshot from before them",
-            "`cloudlessctl app rollback` returns to an earlier revision",
-            draft,
-        )
-    if not _has_same_tags(draft, last):
-        remedy = f"first return to revision {last.revision} with `cloudlessctl app rollback`"
-        raise _no_undo(f"it has other images than update {last.number} left", remedy, draft)
-    for saved in last.volumes:
-        volume, snapshot = draft.volume(saved.name), draft.snapshot(saved.before)
-        by_hand = "restore single volumes with `cloudlessctl volume restore`"
-        if volume is None or snapshot is None or not is_usable(snapshot):
-            raise _no_undo(f"volume {saved.name} or its snapshot {saved.before} was deleted", by_hand, draft)
-        why = f"volume {saved.name} was shared during the update" if saved.shared else ""
-        if why := volumes.restore_obstacle(draft.state, draft.app, volume) or why:
-            raise _no_undo(why, by_hand, draft)
-    held = tuple(AppUpdateVolume(saved.name, before=saved.before) for saved in last.volumes)
-    if held:
-        reverting.require_return(draft)
-    draft.add(AppUpdate(actor=actor, restore_data=True, undoes=last.number, images=last.images))
-    draft.change(workloads=last.workloads, volumes=held)
-    draft.blame(image.after for image in last.images)
-    reverting.revert(draft, f"{actor} undid update {last.number}")
 
 
 def revision_to_undo(state: State, app: App) -> int:
-    """Returns the latest revision that snapshots preceded, apart from rollbacks; 0 if there is none, or an update is
-    later."""
-    updated = max((update.revision for update in app.update.updates), default=0) if app.update else 0
+    """Returns the latest revision that has brought images or has failed, apart from rollbacks. Raises
+    FailedPrecondition (UndoImpossible) if no snapshots have preceded it."""
     held = [volume for key, volume in state.table(PersistentVolume).items() if key[0] == app.metadata.namespace]
     for earlier, revision in reversed(list(pairwise(app.history))):
-        if revision.number <= updated or revision.returns_to:
+        if revision.returns_to:
             continue
-        if any(taken_before(state, app, revision.number, volume) for volume in held):
+        taken = filter(None, (taken_before(state, app, revision.number, volume) for volume in held))
+        if any(revision.outcome == FAILED or retention.purpose_of(each) == volumes.REVISION for each in taken):
             return revision.number
         is_new = not {*revision.references} <= {*earlier.references} or images_differ(earlier.images, revision.images)
+        if is_new and not volumes.protected_volumes(state, app):
+            return revision.number
         if is_new and earlier.outcome != FAILED:
             break  # it got none, and older snapshots would take back more than this change
-    return 0
+    remedy = "`cloudlessctl app rollback` returns to an earlier revision, and `app restore` to any restore point"
+    raise _no_undo("it has had no update, or its latest images have no snapshot from before them", remedy, app)
 
 
 def begin_revision_undo(draft: Draft, number: int, *, actor: str, cause: str) -> None:
@@ -213,7 +185,7 @@ def begin_revision_undo(draft: Draft, number: int, *, actor: str, cause: str) ->
     for volume in volumes.protected_volumes(draft.state, draft.app):
         if (snapshot := taken_before(draft.state, draft.app, number, volume)) is not None:
             if why := volumes.restore_obstacle(draft.state, draft.app, volume):
-                raise _no_undo(why, "restore single volumes with `cloudlessctl volume restore`", draft)
+                raise _no_undo(why, "restore single volumes with `cloudlessctl volume restore`", draft.app)
             held.append(AppUpdateVolume(volume.metadata.name, before=snapshot.metadata.name))
     begin_restore(draft, AppUpdate(actor=actor, undoes_revision=number, volumes=tuple(held)), cause=cause)
 
@@ -221,27 +193,12 @@ def begin_revision_undo(draft: Draft, number: int, *, actor: str, cause: str) ->
 def begin_restore(draft: Draft, update: AppUpdate, *, cause: str) -> None:
     """Stops the app, returns the volumes of `update` to their snapshots, and starts the app as it is defined now.
     Raises FailedPrecondition (CannotStart)."""
-    if update.volumes:
-        reverting.require_return(draft)
     watched = tuple(AppUpdateWorkload(record.metadata.name, health.expected_of(record)) for record in members(draft))
     draft.add(replace(update, restore_data=True, workloads=watched))
-    reverting.revert(draft, cause)
-    for name, record in draft.records.items():
-        if update.volumes and record.preparation is not None:  # it would start the outgoing version on the old data
-            draft.commands.append(AdvancePreparation(draft.namespace, name, record.generation))
-
-
-def _has_same_tags(draft: Draft, update: AppUpdate) -> bool:
-    """Returns whether the app's images differ from those that the update left only in the digests that it changed, so
-    that the old data would meet only images that it has met before."""
-    earlier = next((revision for revision in draft.app.history if revision.number == update.revision), None)
-    changed = {image.reference for image in update.images}
-
-    def others(images: Mapping[str, str]) -> dict[str, str]:
-        """Returns the images with the digests of the updated tags blanked."""
-        return {tag: "" if tag in changed else digest for tag, digest in images.items()}
-
-    return earlier is not None and others(earlier.images) == others(draft.app.current.images)
+    if update.volumes:
+        reverting.require_return(draft)
+    prepared = {name: record.generation for name, record in draft.records.items() if record.preparation is not None}
+    reverting.revert(draft, cause, unprepared=prepared)
 
 
 def _list_references(changes: Iterable[AppImageChange]) -> str:
@@ -255,7 +212,7 @@ def _impossible(draft: Draft, why: str, remedy: str) -> FailedPrecondition:
     return error
 
 
-def _no_undo(why: str, remedy: str, draft: Draft) -> FailedPrecondition:
+def _no_undo(why: str, remedy: str, app: App) -> FailedPrecondition:
     """Returns the UndoImpossible error for the app, with the reason and the remedy."""
-    what = f"app {draft.name} cannot return to the state before its update: {why}"
+    what = f"app {app.metadata.name} cannot return to the state before its update: {why}"
     return FailedPrecondition(what, reason="UndoImpossible", remedy=remedy)

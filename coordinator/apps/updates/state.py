@@ -2,7 +2,7 @@
 
 import dataclasses
 from collections.abc import Mapping
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.coordinator.apps.core import history
 from cloudless.coordinator.apps.core.members import workloads_of
@@ -14,14 +14,22 @@ from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.schemas import REVISIONS_SCHEMA
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.workloads.core.image_digests import set_digests
+from cloudless.coordinator.workloads.core.records import rollouts
 from cloudless.coordinator.workloads.core.stops import restart_dependents
-from cloudless.core.model import Event, Preparation, Severity
+from cloudless.core.model import Event, Preparation, RolloutPhase, Severity, WorkloadRecord
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
+from cloudless.core.since import Since
 from cloudless.errors import Conflict
 from cloudless.resources.app.model import FAILED
-from cloudless.resources.app.updates import AppUpdateState, AppUpdateWorkload
+from cloudless.resources.app.updates import AppUpdate, AppUpdateState, AppUpdateWorkload
 from cloudless.resources.volume.model import PersistentVolume
+
+# The steps of a preparation beside those of `workloads.core.preparation`. SAVING takes the place of Snapshotting if
+# only settings change. A workload that stops for the last snapshot goes from one of those two to its STOPPED step.
+SAVING: Final = "Saving"
+STOPPING, RESTARTING = "Stopping", "Restarting"
+STOPPED_STEPS: Final = (STOPPING, RESTARTING)
 
 
 @quick_frozen
@@ -34,6 +42,7 @@ class AdvanceAppUpdate(Command):
     images: Mapping[str, str] = dataclasses.field(default_factory=dict)
     cause: str = ""
     events: tuple[Event, ...] = ()
+    rolled_back: Annotated[tuple[str, ...], Since(20)] = ()
 
 
 @quick_frozen
@@ -67,6 +76,8 @@ def advance_update(t: Transition, command: AdvanceAppUpdate) -> ApplyResult:
         raise Conflict(f"app {command.name} has changed meanwhile", reason=DECIDED_BEFORE, remedy="try again")
     for workload in command.workloads:
         set_digests(t, command.namespace, workload.name, workload.images, cause=command.cause)
+    for name in command.rolled_back:
+        _mark_rolled_back(t, t.workload(command.namespace, name), command.state.updates[-1])
     app = replace(app, update=command.state)
     if versions.level(t.state) >= REVISIONS_SCHEMA:  # a revision outlives the record of its update
         app = replace(app, history=history.judged_history(app))
@@ -82,6 +93,16 @@ def advance_update(t: Transition, command: AdvanceAppUpdate) -> ApplyResult:
     return t.accepted("updated")
 
 
+def _mark_rolled_back(t: Transition, record: WorkloadRecord, update: AppUpdate) -> None:
+    """Shows the way back in the workload's rollout, so that nobody who waits takes the old version for the new."""
+    progress = rollouts.progress_of(record, (), now_ms=t.now_ms)
+    if record.spec.type in rollouts.ROLLED and not progress.paused:
+        progress = replace(progress, phase=RolloutPhase.ROLLED_BACK, message=update.cause)
+        if update.restore_data:  # the failed version must not stand in for the old one on the restored data
+            progress = replace(progress, stable_generation=0)
+        t.note_workload(replace(record, rollout=progress))
+
+
 def advance_preparation(t: Transition, command: AdvancePreparation) -> ApplyResult:
     """Stores a workload's next preparation step, emits its warnings, and restarts dependents at its end."""
     record, after = t.workload(command.namespace, command.name), command.after
@@ -91,7 +112,14 @@ def advance_preparation(t: Transition, command: AdvancePreparation) -> ApplyResu
     if after is not None and not after.id:
         after = replace(after, id=t.index, since_ms=t.now_ms)
     newest = replace(record.history[-1], warning=command.warning)
-    t.note_workload(replace(record, preparation=after, history=(*record.history[:-1], newest)))
+    record = replace(record, preparation=after, history=(*record.history[:-1], newest))
+    if after is not None and after.step in STOPPED_STEPS:
+        _stop_previous(t, record)
+    elif after is None and before.step in STOPPED_STEPS:  # the previous version must not return to migrated data
+        progress = rollouts.progress_of(record, (), now_ms=t.now_ms)
+        t.note_workload(replace(record, rollout=replace(progress, stable_generation=0)))
+    else:
+        t.note_workload(record)
     if command.warning:
         t.emit_workload("workload.updated", record.metadata, command.warning, Severity.WARNING)
     if after is not None and after.reason and not before.reason:
@@ -102,6 +130,14 @@ def advance_preparation(t: Transition, command: AdvancePreparation) -> ApplyResu
     if after is None and before.restarts_dependents and not record.stopped_by:
         restart_dependents(t, command.namespace, command.name)
     return t.accepted("updated")
+
+
+def _stop_previous(t: Transition, record: WorkloadRecord) -> None:
+    """Stores the record with a new revision, which outdates every plan for it, and ends its replicas."""
+    t.put_workload(record)
+    for replica in t.state.replicas_of(record.metadata.namespace, record.metadata.name):
+        if replica.node_id and not (replica.stopping or replica.finished):
+            t.put_replica(replace(replica, stopping=True, stop_reason="Replaced"))
 
 
 def judge_revision(t: Transition, command: JudgeAppRevision) -> ApplyResult:

@@ -8,7 +8,7 @@ from cloudless.coordinator.apps.updates.draft import Draft
 from cloudless.coordinator.apps.updates.health import Unhealthy
 from cloudless.core.model import NodeState
 from cloudless.core.syntax.quantity import format_duration
-from cloudless.resources.app.updates import SETTLE_MS, TIMEOUT_MS, AppUpdateWorkload
+from cloudless.resources.app.updates import SETTLE_MS, SETTLING, TIMEOUT_MS, AppUpdateWorkload
 
 _RECORDING_MS: Final = 3_000  # until a node that has timed out is recorded as unreachable
 
@@ -20,9 +20,12 @@ class Verdict(NamedTuple):
     failure: Unhealthy | None = None
 
 
-def judge(draft: Draft, watched: Sequence[AppUpdateWorkload], *, leading_since_ms: int) -> Verdict:
+def judge(
+    draft: Draft, watched: Sequence[AppUpdateWorkload], *, leading_since_ms: int, is_proven: bool = False
+) -> Verdict:
     """Returns whether the watched workloads have stayed healthy for the settle time, have failed, or neither yet. Only
-    time in which a leader and the nodes could see a crash counts, for the timeout too."""
+    time in which a leader and the nodes could see a crash counts, for the timeout too. `is_proven`: this version has
+    run on this data before, so it need not settle."""
     state, deadlines = draft.state, draft.deadlines
     settle_ms, timeout_ms = draft.policy.settle_ms or SETTLE_MS, draft.policy.timeout_ms or TIMEOUT_MS
     records = [draft.records[workload.name] for workload in watched if workload.name in draft.records]
@@ -30,7 +33,9 @@ def judge(draft: Draft, watched: Sequence[AppUpdateWorkload], *, leading_since_m
     began_ms, found = draft.phase_began_ms(), health.findings(state, draft.records, watched)
     if found and found[0].final:
         return Verdict(failure=found[0])
-    if (crashing := health.crash_loop(replicas, since_ms=began_ms, settle_ms=settle_ms)) is not None:
+    changed_ms = min(began_ms, deadlines.since(draft.app.current.created_at_ms))
+    crashing = health.crash_loop(state, replicas, changed_ms=changed_ms, settle_ms=settle_ms)
+    if crashing is not None:
         return Verdict(failure=crashing)
     # A short crash may leave no other trace in a replica's status.
     if (restarts := sum(replica.status.restart_count for replica in replicas)) != draft.update.restarts:
@@ -48,8 +53,8 @@ def judge(draft: Draft, watched: Sequence[AppUpdateWorkload], *, leading_since_m
     changes = [draft.update.restarted_at_ms, *(replica.phase_since_ms for replica in replicas)]
     steady_ms = max((began_ms, *map(deadlines.since, changes)))
     if not found and steady_ms <= deadline_ms:
-        draft.wait(f"healthy; it must not crash for {format_duration(settle_ms)}")
-        settled_ms = max(steady_ms, observed_ms) + settle_ms
+        draft.wait(SETTLING + format_duration(settle_ms))
+        settled_ms = max(steady_ms, observed_ms) + (0 if is_proven else settle_ms)
         return Verdict(healthy=deadlines.passed(max(settled_ms, reported_ms)))
     unsteady = max(replicas, key=lambda replica: (replica.status.restart_count, replica.phase_since_ms), default=None)
     finding = found[0] if found else Unhealthy(unsteady.workload if unsteady else "", "keeps restarting")

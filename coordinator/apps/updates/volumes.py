@@ -1,27 +1,29 @@
-"""Finds the volumes that an update protects, and the snapshots of updates that have expired."""
+"""Finds the volumes that a change of an app protects."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from typing import Final
 
 from cloudless.coordinator.apps.core.members import workloads_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.inventory import has_volumes, is_available, may_mount, takes_snapshots
-from cloudless.coordinator.volumes.core.snapshots import is_usable, own_snapshots, snapshots_of
 from cloudless.coordinator.volumes.core.writers import writable
 from cloudless.coordinator.volumes.snapshots import mounts
 from cloudless.coordinator.volumes.snapshots.copies import starts
 from cloudless.core.model import WorkloadRecord
 from cloudless.resources.app.model import App
-from cloudless.resources.app.updates import KEEP, AppUpdatePolicy
+from cloudless.resources.app.updates import AppUpdatePolicy
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, external_location, is_external
-from cloudless.resources.volumesnapshot.model import VolumeSnapshot
 
 # The labels of a snapshot: its app, and its purpose. Without them it is never pruned.
 OF_APP: Final = "cloudless.dev/update-of"
 PURPOSE: Final = "cloudless.dev/update-snapshot"
-COPY, BEFORE, KEPT = "copy", "before", "kept"
-# Before a revision with other images. INTERIM: the outgoing version had failed, so it must not displace the others.
-REVISION, INTERIM = "revision", "interim"
+REVISION: Final = "revision"  # before a revision with other images
+BEFORE: Final = "before"  # the same, from an update of release 0.4
+SETTINGS: Final = "settings"  # before any other revision
+INTERIM: Final = "interim"  # of the data that a failed version has left, so it must not displace the others
+COPY: Final = "copy"  # taken ahead while the old version runs, so that the one after its stop is small
+KEPT: Final = "kept"  # of the data that a restore replaces; it is the only copy of that, and never expires
+AT_REST: Final = "cloudless.dev/at-rest"  # an annotation: the changed workloads that did not run, with spaces
 BEFORE_REVISION: Final = "cloudless.dev/before-revision"  # the number of the app's revision
 
 
@@ -96,25 +98,3 @@ def restore_obstacle(state: State, app: App, volume: PersistentVolume) -> str:
     name = volume.metadata.name
     why = starts.restore(state, volume, "").obstacle
     return sharing(state, app, name) or (why and f"volume {name} could not be restored: {why}")
-
-
-def expired_snapshots(state: State, app: App) -> Iterator[VolumeSnapshot]:
-    """Yields the app's update snapshots that may be deleted while no update runs. A snapshot of data that a restore
-    replaced is the only copy of that, and never expires. Neither does a snapshot of a volume that is deleted, lost or
-    unreachable."""
-    for volume in written_volumes(state, app):
-        if not is_available(state, volume):
-            continue
-        named = snapshots_of(state, volume.metadata.namespace, volume.metadata.name)
-        yield from (snapshot for snapshot in named if _has_purpose(snapshot, app, COPY) and not snapshot.deleting)
-        usable = [
-            snapshot
-            for snapshot in own_snapshots(state, volume)
-            if _has_purpose(snapshot, app, BEFORE) and is_usable(snapshot)
-        ]
-        yield from usable[: -(policy_of(app).keep or KEEP)]
-
-
-def _has_purpose(snapshot: VolumeSnapshot, app: App, purpose: str) -> bool:
-    labels = snapshot.metadata.labels
-    return (labels.get(OF_APP), labels.get(PURPOSE)) == (app.metadata.name, purpose)

@@ -17,6 +17,7 @@ from cloudless.ctl.output import formats, table
 from cloudless.ctl.resources import manifests
 from cloudless.ctl.resources.app import changes
 from cloudless.ctl.resources.app.resource import STUB
+from cloudless.ctl.resources.app.trial import KeepFailed
 from cloudless.deploy import NOTHING, compose_apps
 
 _Name = Annotated[str, typer.Argument(metavar="NAME", autocompletion=options.names_of("app"))]
@@ -47,6 +48,7 @@ def apply(
     ] = False,
     erase_data: options.EraseData = False,
     allow_wider: options.AllowWider = False,
+    keep_failed: KeepFailed = False,
     format: options.DataOutput = "table",
 ) -> None:
     """Create or update an app from manifests or a Helm chart.
@@ -87,6 +89,7 @@ def apply(
         take_over=take_over,
         erase_data=erase_data,
         allow_wider=allow_wider,
+        keep_failed=keep_failed,
     )
     front_end = Terminal(app, timeout_ms)
     (answer,) = front_end.deployment(front_end.prepare(read, wanted), wanted).run().checked().apps

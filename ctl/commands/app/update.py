@@ -25,7 +25,7 @@ _Name = Annotated[str, typer.Argument(metavar="NAME", autocompletion=options.nam
 _RestoreData = Annotated[
     bool | None,
     typer.Option(
-        "--restore-data/--no-restore-data", help="If an update fails, also return the volumes to their snapshots."
+        "--restore-data/--no-restore-data", help="After failed images, restore the data even if clients have written."
     ),
 ]
 _READ_MS: Final = 600_000  # the coordinator has each snapshot read before an undo
@@ -47,10 +47,10 @@ def update(
 ) -> None:
     """Update an app to the newest images of its tags, and roll back if they fail.
 
-    The images are pulled first. An app with volumes then stops briefly, for snapshots of one moment. If the new images
-    do not become healthy, the old ones return; with --restore-data the old data does too, and the failed state is kept
-    as snapshots. The fabric runs the update, so it continues if this command ends. Exits with status 1 unless the
-    update succeeds or there is nothing new.
+    The images are pulled first. In an app with volumes, the workloads that change then stop for a snapshot. If the new
+    images do not become healthy, the old ones return. So does the old data, if no client can have written since or with
+    --restore-data, and the failed state is kept as snapshots. The fabric runs the update, so it continues if this
+    command ends. Exits with status 1 unless the update succeeds or there is nothing new.
 
     \b
     cloudlessctl app update immich --check
@@ -126,12 +126,9 @@ def undo(app: App, request: pb.UndoAppUpdateRequest, *, yes: bool, timeout_ms: i
 
 
 def _describe_undo_time(item: app_pb2.App, undo: pb.AppUpdate, now_ms: int) -> str:
-    """Returns a phrase that says before which revision or update an undo goes, and how long ago."""
-    if number := undo.undoes_revision:
-        at_ms = next(revision.created_at_ms for revision in item.history if revision.number == number)
-        return f"before revision {number}, {span(now_ms - at_ms)} ago"
-    at_ms = next(earlier.started_at_ms for earlier in item.update.updates if earlier.number == undo.undoes)
-    return f"before update {undo.undoes}, {span(now_ms - at_ms)} ago"
+    """Returns a phrase that says before which revision an undo goes, and how long ago."""
+    at_ms = next(revision.created_at_ms for revision in item.history if revision.number == undo.undoes_revision)
+    return f"before revision {undo.undoes_revision}, {span(now_ms - at_ms)} ago"
 
 
 def conclude(

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 import typer
 
 from cloudless.api import rpc
-from cloudless.api.v1 import control_pb2
+from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.changes.finding import Reason
 from cloudless.core.translated.compose_names import label_value
 from cloudless.ctl.app import App
@@ -24,6 +24,7 @@ from cloudless.ctl.commands.compose.project import Project, chosen_workloads
 from cloudless.ctl.output.file_names import change_lines
 from cloudless.ctl.output.table import safe
 from cloudless.ctl.resources.app.audiences import ways_in
+from cloudless.ctl.resources.app.trial import KeepFailed, Trial
 from cloudless.ctl.resources.workload import image_volumes
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.ctl.resources.workload.status import is_available
@@ -35,7 +36,7 @@ from cloudless.errors import CloudlessError
 from cloudless.wording import listed
 
 if TYPE_CHECKING:
-    from cloudless.api.v1 import app_pb2, types_pb2
+    from cloudless.api.v1 import app_pb2
     from cloudless.manifest import Parsed, Source
     from cloudless.resources.document import Document
 
@@ -77,6 +78,7 @@ def up(
     ] = False,
     erase_data: options.EraseData = False,
     allow_wider: options.AllowWider = False,
+    keep_failed: KeepFailed = False,
     registry_auth: options.RegistryAuth = None,
     import_data: options.ImportData = None,
     read_with: options.ReadWith = None,
@@ -86,6 +88,7 @@ def up(
 
     All resources change together, or none does. Stopped and exited services start again. Services that are not named,
     or whose profile is not enabled, stay as they are. A project that `apply` deployed becomes an app without a restart.
+    If the new revision fails, the previous one returns, with its data if no client can have written since.
 
     If the project has data on this machine, in a directory or a Docker volume, it offers to import that once.
     Each note is printed when its fact is new; `cloudlessctl -v` repeats them all, and names each resource.
@@ -113,8 +116,7 @@ def up(
         raise usage("no service is selected", "enable a profile with --profile, or name a service")
     before = {workload.metadata.name: workload for workload in project.listed("Workload")}
     if not before:
-        for warning in renamed.warnings(app.fabric, read):
-            app.note(warning)
+        renamed.refuse(app.fabric, read)
     if names or no_recreate:
         # A proxy that is not named stays as it is, unless the project's routes have never had it.
         is_known = any(ingress.spec.proxy.config for ingress in project.listed("Ingress")) or project.listed(
@@ -142,6 +144,7 @@ def up(
         take_over=take_over,
         erase_data=erase_data,
         allow_wider=allow_wider,
+        keep_failed=keep_failed or abort or bool(exit_code_from),  # an exit is then the result that was asked for
         start=() if force_recreate else sorted(chosen),
         remove_orphans=remove_orphans or _is_set(app, "COMPOSE_REMOVE_ORPHANS"),
         pull="always" if pull == "always" else "",
@@ -187,23 +190,27 @@ def up(
     new = {
         (change.kind, change.name) for change in answer.changes if change.changed != "unchanged" or app.settings.verbose
     }
+    trial = Trial(app, answer.app, timeout_ms=timeout_ms)
     if chosen and not (detach or wait):
         news.note_protection(keys)
         _report_addresses(app, project, chosen, new=new, wait_ms=0)
         following = logs.ServiceLogs(app, project, services, prefix=not no_prefix, timestamps=timestamps)
-        return _attach(app, project, following, earlier, abort=abort, exit_code_from=exit_code_from)
+        with trial.followed():
+            return _attach(app, following, earlier, trial, abort=abort, exit_code_from=exit_code_from)
     news.print_audiences()  # before a wait that may fail, because the next `up` would not repeat them
     known = [workload for name, workload in before.items() if ("Workload", name) not in new and not force_recreate]
-    started.wait(app, project, chosen, timeout_ms=timeout_ms, known=known)
+    were_available = {workload.metadata.name for workload in known if is_available(workload)}
+    available: list[types_pb2.Workload] = []
+    with trial.followed():
+        started.wait(app, project, chosen, timeout_ms=timeout_ms, known=known)
+        if wait:
+            check = partial(started.check_health, app)
+            waiting.available(app, keys, timeout_ms=timeout_ms, done=available.append, check=check)
+    if not wait and answer.changed != "unchanged":
+        trial.watch_start()
+    for workload in (workload for workload in available if workload.metadata.name not in were_available):
+        waiting.print_available(app, workload)
     if wait:
-        were_available = {workload.metadata.name for workload in known if is_available(workload)}
-
-        def done(workload: types_pb2.Workload) -> None:
-            """Prints that the workload is available, unless it already was before."""
-            if workload.metadata.name not in were_available:
-                waiting.print_available(app, workload)
-
-        waiting.available(app, keys, timeout_ms=timeout_ms, done=done, check=partial(started.check_health, app))
         for name in (
             change.name for change in answer.changes if (change.kind, change.changed) == ("Workload", "deleted")
         ):
@@ -308,7 +315,7 @@ def _report_addresses(
 
 
 def _attach(
-    app: App, project: Project, following: logs.ServiceLogs, earlier: set[str], *, abort: bool, exit_code_from: str
+    app: App, following: logs.ServiceLogs, earlier: set[str], trial: Trial, *, abort: bool, exit_code_from: str
 ) -> int:
     """Follows the services' logs, stops the services on Ctrl-C or abort, and returns the exit status.
 
@@ -325,6 +332,8 @@ def _attach(
         """Returns whether the user interrupted, or a service whose exit ends the command has exited."""
         nonlocal is_starting
         is_starting = is_starting and bool(watch.pending(workloads, replicas))
+        if any(workload.rollout.phase == types_pb2.ROLLOUT_PHASE_ROLLED_BACK for workload in workloads):
+            trial.check()
         ended = following.exit_codes
         return interrupted.is_set() or (bool(ended) if abort else exit_code_from in ended)
 

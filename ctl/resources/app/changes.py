@@ -7,6 +7,7 @@ from cloudless.core.syntax.labels import APP
 from cloudless.ctl.app import App
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources.app.resource import current
+from cloudless.ctl.resources.app.trial import Trial
 from cloudless.ctl.resources.workload import wait as waiting
 
 if TYPE_CHECKING:
@@ -69,8 +70,9 @@ def await_workloads(app: App, item: app_pb2.App, *, timeout_ms: int) -> None:
             describe = f"cloudlessctl describe workload {name} -n {workload.metadata.namespace}"
             app.note(f"waiting for workload/{name}: {status.message}; see `{describe}`")
 
-    if keys:
-        waiting.available(app, keys, timeout_ms=timeout_ms, done=lambda _: None, check=report_obstacle)
+    with Trial(app, item, timeout_ms=timeout_ms).followed():
+        if keys:
+            waiting.available(app, keys, timeout_ms=timeout_ms, done=lambda _: None, check=report_obstacle)
     ingresses = app.fabric.listed("Ingress", [(item.metadata.namespace, "")], f"{APP}={item.metadata.name}")
     if routed := [(ingress.metadata.namespace, ingress.metadata.name) for ingress in ingresses]:
         from cloudless.ctl.resources.ingress import wait as serving

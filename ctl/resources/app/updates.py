@@ -33,20 +33,20 @@ def policy_text(policy: pb.AppUpdatePolicy) -> str:
         f"{verb} at '{policy.schedule}' {policy.time_zone or 'UTC'}" if policy.schedule else "updates on request",
         f"a new image has {format_duration(policy.timeout_ms or TIMEOUT_MS)} to become healthy,"
         f" and must stay so for {format_duration(policy.settle_ms or SETTLE_MS)}",
-        f"a failure restores the images{' and the data' if policy.restore_data else ' only'}",
+        f"a failure restores the images and the data{'' if policy.restore_data else ' that no client has written'}",
         f"keeps {policy.keep or KEEP} snapshots",
     ]
     return "; ".join(parts + ([f"excludes {', '.join(policy.exclude_volumes)}"] if policy.exclude_volumes else []))
 
 
-def next_steps(update: pb.AppUpdate, name: str, namespace: str) -> Iterator[str]:
+def next_steps(update: pb.AppUpdate, name: str, namespace: str, *, has_ended: bool = False) -> Iterator[str]:
     """Yields the commands that lead from an ended update to the states that it has left."""
     from cloudless.resources.app.updates import is_running
 
     scope = "" if namespace == "default" else f" -n {namespace}"
-    if update.phase == pb.APP_UPDATE_PHASE_ABORTED and "snapshot" in update.cause:
+    if update.phase == pb.APP_UPDATE_PHASE_ABORTED and "snapshot" in update.cause and "--exclude" not in update.cause:
         yield f"to leave out a volume: cloudlessctl app update-policy {name} --exclude-volume VOLUME{scope}"
-    if is_running(update) or update.phase == pb.APP_UPDATE_PHASE_ABORTED:
+    if (is_running(update) and not has_ended) or update.phase == pb.APP_UPDATE_PHASE_ABORTED:
         return
     if update.replica:
         yield f"to see why it failed: cloudlessctl logs {update.replica}{scope}"
@@ -63,7 +63,8 @@ def next_steps(update: pb.AppUpdate, name: str, namespace: str) -> Iterator[str]
             yield f"to read the replaced data: cloudlessctl volume clone {volume.kept} {volume.name}-kept{scope}"
             yield f"to return to it: cloudlessctl volume restore {volume.name} {volume.kept}{scope}"
     if update.revision and update.cause:  # without a cause, it was not rolled back
-        yield f"to run the new images anyway: cloudlessctl app rollback {name} {update.revision}{scope}"
+        what = "the new images" if update.images else "it"
+        yield f"to run {what} anyway: cloudlessctl app rollback {name} {update.revision}{scope}"
     if update.phase == pb.APP_UPDATE_PHASE_FAILED:
         yield f"to see its workloads: cloudlessctl describe app {name}{scope}"
 

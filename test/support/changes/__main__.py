@@ -6,18 +6,8 @@ import argparse
 import sys
 from collections import Counter
 from concurrent.futures import ProcessPoolExecutor
-from functools import partial
 
-from cloudless.testing.changes.sequence import SequenceFailed
-from cloudless.testing.changes.simulated import run_seed
-
-
-def _result(seed: int, *, replay: bool = False, verbose: bool = False) -> Counter[str]:
-    try:
-        return run_seed(seed, trace=partial(print, file=sys.stdout) if replay else None, verbose=verbose)
-    except SequenceFailed as failure:
-        print(str(failure).partition("\n")[0] if replay else failure, flush=True)
-        return Counter(failed=1)
+from cloudless.testing.changes.simulated import outcome_of
 
 
 def main() -> int:
@@ -29,9 +19,9 @@ def main() -> int:
     parser.add_argument("-v", "--verbose", action="store_true", help="with --seed: also the fabric's log")
     asked = parser.parse_args()
     if asked.seed is not None:
-        return _result(asked.seed, replay=True, verbose=asked.verbose)["failed"]
+        return outcome_of(asked.seed, replay=True, verbose=asked.verbose)["failed"]
     with ProcessPoolExecutor(asked.jobs) as pool:
-        counts = sum(pool.map(_result, range(asked.first, asked.first + asked.seeds)), Counter[str]())
+        counts = sum(pool.map(outcome_of, range(asked.first, asked.first + asked.seeds)), Counter[str]())
     print(f"{asked.seeds} seeds: " + ", ".join(f"{name} {count}" for name, count in sorted(counts.items())))
     return 1 if counts["failed"] else 0
 

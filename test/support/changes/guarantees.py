@@ -151,6 +151,8 @@ def _breaches(project: Project, before: Observation, now: Observation) -> Iterat
     for item, volume in before.protections.items():
         if item not in now.protections and item not in asked.may_lose and volume not in asked.may_delete:
             yield f"Data: {item} is gone"
+    if project.seed_runs and project.stage.one_shot_runs() > project.seed_runs:
+        yield "Data: a service that had finished has run again"
     for role in (DB, WEB):
         if before.of(role) and not now.of(role) and role not in asked.may_stop:
             yield f"Service: {role} worked, and no longer does"

@@ -83,6 +83,7 @@ class Project:
         self.tags: dict[int, str] = {}  # of each version of the database's image
         self.broken_tags: set[str] = set()  # a node may still have a broken image under them
         self.has_failed = False  # an image has broken since the last rollback
+        self.seed_runs = 0  # of the service that has finished; 0: there is none
         self.counts: Counter[str] = Counter()
         stage.publish(WEB, "1", 0)
         self.publish(self.source.tag)

@@ -20,7 +20,7 @@ from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
 from cloudless.testing.addresses import free_port
 from cloudless.testing.changes.sites import Sites
-from cloudless.testing.changes.source import MOUNTS
+from cloudless.testing.changes.source import MOUNTS, manifest
 from cloudless.testing.changes.stage import DB, ROWS, Container, Facts, Reach
 from cloudless.testing.fixtures.registry import DebianRegistry, make_image, make_layer
 from cloudless.testing.images.postgres_image import build_postgres_image
@@ -42,6 +42,7 @@ _DESCRIBE: Final = (
 class RealStage:
     console_host = LocalHost
     patience_s = 90
+    is_simulated = False
     sites: Sites | None = None
 
     def __init__(self, fabric: LocalFabric, plans: list[AgentPlan], registry: DebianRegistry, namespace: str) -> None:
@@ -74,6 +75,12 @@ class RealStage:
         if self._is_registry_down:
             self._registry.stop()
 
+    def publish_one_shot(self) -> str:
+        raise NotImplementedError("only simulated sequences have one")
+
+    def one_shot_runs(self) -> int:
+        raise NotImplementedError("only simulated sequences have one")
+
     def containers(self) -> list[Container]:
         found = []
         for each in self._fabric.get("replicas", "-n", self.namespace):
@@ -96,6 +103,34 @@ class RealStage:
             rows += [f"insert into facts values ('{path}', '{text}')" for path, text in files.items() if text]
             commands = [f'{_SQL} "{"; ".join(rows)}"']
         self._shell(container.replica, "; ".join(commands))
+
+    @contextmanager
+    def writing(self, container: Container) -> Iterator[Facts]:
+        written, ended = Facts(), threading.Event()
+
+        def write() -> None:
+            with suppress(CloudlessError):  # the container has stopped
+                while not ended.is_set():
+                    row = {f"{ROWS}/late-{container.replica}-{len(written)}": "app-late"}
+                    self.write(container, row)
+                    written.update(row)
+
+        writer = threading.Thread(target=write)
+        writer.start()
+        try:
+            yield written
+        finally:
+            ended.set()
+            writer.join()
+
+    @contextmanager
+    def snapshots_failing(self) -> Iterator[None]:
+        quota = manifest("Quota", "no-snapshots", {"hard": {"volumesnapshots": "0"}})
+        self._fabric.ctl("-n", self.namespace, "apply", "-f", "-", stdin=quota)
+        try:
+            yield
+        finally:
+            self._fabric.ctl("-n", self.namespace, "delete", "quota", "no-snapshots")
 
     def _shell(self, replica: str, script: str) -> str:
         return self._fabric.ctl("-n", self.namespace, "exec", f"replica/{replica}", "--", "sh", "-ec", script).stdout

@@ -9,18 +9,24 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Any, Final
+from unittest import mock
 
 from cloudless.aio.clock import SystemClock
 from cloudless.api import rpc
 from cloudless.client._calls.transport import Transport
 from cloudless.console.local import LocalHost
 from cloudless.coordinator.volumes.protection.state import SetDefaultProtection
+from cloudless.errors import FailedPrecondition
 from cloudless.testing.changes import sequence
 from cloudless.testing.changes.sites import Sites, served_sites
 from cloudless.testing.changes.stage import ROWS, Container, Facts, Reach
 from cloudless.testing.network.git_servers import Repository, git_daemon
+from cloudless.testing.sim.persistent import volume_tasks
 from cloudless.testing.sim.served.fabric import ServedFabric, served_fabric
+from cloudless.testing.sim.served.images import ONE_SHOT
+from cloudless.testing.sim.served.volume_files import VolumeFiles
 
+_WRITE_S: Final = 0.3
 _UNPROTECTED_EVERY: Final = 5  # one seed in so many has no default protection, like a fabric of an earlier release
 
 
@@ -40,10 +46,12 @@ class SimulatedStage:
     port = 8080
     console_host: type[LocalHost] = _ConsoleHost
     patience_s = 40
+    is_simulated = True
 
     def __init__(self, fabric: ServedFabric, sites: Sites | None = None) -> None:
         self._fabric, self.sites = fabric, sites
         self._versions: dict[str, int] = {}  # by digest
+        self._one_shot_runs = 0
         self.context_file = fabric.context_file
         self.nodes = tuple(each.name for each in fabric.agents)
 
@@ -60,6 +68,17 @@ class SimulatedStage:
             return not breaks
 
         self._versions[self._fabric.registry.push(f"{self.registry}/{role}:{tag}", start)] = version
+
+    def publish_one_shot(self) -> str:
+        def start(_: dict[str, Path]) -> bool:
+            self._one_shot_runs += 1
+            return True
+
+        self._fabric.registry.push(ONE_SHOT, start)
+        return ONE_SHOT
+
+    def one_shot_runs(self) -> int:
+        return self._one_shot_runs
 
     def containers(self) -> list[Container]:
         found = []
@@ -83,6 +102,38 @@ class SimulatedStage:
                 file.unlink()
             else:
                 file.write_text(text)
+
+    @contextmanager
+    def writing(self, container: Container) -> Iterator[Facts]:
+        written, rows = Facts(), self._mounts(container)[ROWS]
+        ends: list[bool] = []
+
+        def write() -> None:
+            if container in self.containers() and not ends:
+                name = f"late-{container.replica}-{len(written)}"
+                (rows / name).write_text("app-late")
+                written[f"{ROWS}/{name}"] = "app-late"
+                self._fabric.at(_WRITE_S, write)
+
+        write()
+        try:
+            yield written
+        finally:
+            ends.append(True)
+
+    @contextmanager
+    def snapshots_failing(self) -> Iterator[None]:
+        with mock.patch.object(volume_tasks, "_FAILURES", 1.0):
+            yield
+
+    @property
+    def has_clients(self) -> bool:
+        """Whether a version that fails accepts a connection first."""
+        return self._fabric.registry.has_clients
+
+    @has_clients.setter
+    def has_clients(self, value: bool) -> None:
+        self._fabric.registry.has_clients = value
 
     def _mounts(self, container: Container) -> dict[str, Path]:
         return next(
@@ -135,7 +186,17 @@ def run_seed(
         tempfile.TemporaryDirectory(dir=shared if shared.is_dir() else None) as scratch,
         served_fabric(seed, Path(scratch), trace if verbose else None) as fabric,
         served_sites(fabric, Path(scratch)) as sites,
+        mock.patch.object(VolumeFiles, "upload", side_effect=FailedPrecondition("no answer", reason="Simulated")),
     ):
         if seed % _UNPROTECTED_EVERY != _UNPROTECTED_EVERY - 1:
             fabric.run(fabric.world.write(SetDefaultProtection(copies=True), request_id="protection"))
         return sequence.run(SimulatedStage(fabric, sites), Path(scratch, "user"), seed, steps=steps, trace=trace)
+
+
+def outcome_of(seed: int, *, replay: bool = False, verbose: bool = False) -> Counter[str]:
+    """Prints a failure. A worker process cannot import this from `__main__`."""
+    try:
+        return run_seed(seed, trace=print if replay else None, verbose=verbose)
+    except sequence.SequenceFailed as failure:
+        print(str(failure).partition("\n")[0] if replay else failure, flush=True)
+        return Counter(failed=1)

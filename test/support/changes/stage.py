@@ -47,6 +47,7 @@ class Stage(Protocol):
     port: int
     console_host: type[LocalHost]
     patience_s: int  # for a start, a move or an update
+    is_simulated: bool  # its off-site buckets then never answer
     sites: Sites | None  # None: it has no ingress
 
     def now_s(self) -> float: ...
@@ -56,12 +57,23 @@ class Stage(Protocol):
     def publish(self, role: str, tag: str, version: int, *, breaks: bool = False) -> None:
         """Pushes an image. One that `breaks` deletes all rows and exits, like a failed migration."""
 
+    def publish_one_shot(self) -> str:
+        """Pushes an image that exits with status 0, and returns its name."""
+
+    def one_shot_runs(self) -> int:
+        """How often it has started. Only a simulated stage knows."""
+
     def containers(self) -> list[Container]: ...
 
     def read(self, container: Container) -> Facts:
         """The small files in its volumes, by path."""
 
     def write(self, container: Container, files: Mapping[str, str | None]) -> None: ...
+
+    def writing(self, container: Container) -> AbstractContextManager[Facts]:
+        """Has the database write rows for as long as that container serves. Gives them by path, once it has ended."""
+
+    def snapshots_failing(self) -> AbstractContextManager[None]: ...
 
     def reach(self) -> Reach: ...
 

@@ -222,6 +222,8 @@ class Fabric:
         before = self.index
         for key in sorted(key for key, each in self.state.workloads.items() if each.preparation and not each.deleting):
             record, deadlines = self.state.workloads[key], Deadlines(self.now_ms, self.clock_stability)
+            if record.preparation is None:  # a sibling has ended it
+                continue
             for command in Preparing(self.state, record, index=self.index, deadlines=deadlines).plan(
                 self.fetch(record)
             ):

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, DeleteApp, PutApp
-from cloudless.coordinator.apps.updates.state import AdvanceAppUpdate
-from cloudless.coordinator.core.commands import Command, PutWorkload
+from cloudless.coordinator.apps.updates.state import AdvanceAppUpdate, AdvancePreparation
+from cloudless.coordinator.core.commands import AnnounceCoordinator, Command, PutWorkload
 from cloudless.coordinator.volumes.snapshots.commands import PutVolumeSnapshot
-from cloudless.core.model import Event, Severity
+from cloudless.core.model import Event, Preparation, Severity
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container, Metadata, WorkloadSpec
 from cloudless.core.syntax.labels import APP
 from cloudless.resources.app import updates as u
-from cloudless.resources.app.model import AppRevision, AppSpec
+from cloudless.resources.app.model import AppMember, AppRevision, AppSpec
 from cloudless.resources.volumesnapshot.model import VolumeSnapshotSpec
 
 
@@ -49,3 +49,12 @@ def commands() -> Iterator[tuple[str, Command]]:
         every, 900, update.images, {"web:1": "no answer"}, "stopped", (new["db:1"],), 900, "@daily"
     )
     yield loop, AdvanceAppUpdate("team", "shop", 8, state)
+    yield "coordinator/c1", AnnounceCoordinator("c1", "0.5.0", 20)
+    for after in (Preparation(step="Stopping"), None):
+        yield loop, AdvancePreparation("team", "db", 2, None, after)
+    back = u.AppUpdateState((replace(update, phase=u.AppUpdatePhase.RECOVERING, cause="it crashed", stops=("db",)),))
+    yield loop, AdvanceAppUpdate("team", "shop", 10**6, back, rolled_back=("db",))
+    yield (
+        alice,
+        AddAppRevision("team", "shop", AppRevision(3, returns=True, found_absent=(AppMember("Workload", "web"),))),
+    )  # it ends the update

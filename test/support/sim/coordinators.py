@@ -13,6 +13,7 @@ from cloudless.config import SchedulerConfig
 from cloudless.config.coordinator import NetworkConfig
 from cloudless.coordinator.apps.updates.controller import UpdateLoop
 from cloudless.coordinator.apps.updates.preparation_loop import PreparationLoop
+from cloudless.coordinator.apps.updates.trial_loop import TrialLoop
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.cluster.readiness import Readiness
 from cloudless.coordinator.controllers.runner import ReconcileLoop
@@ -154,6 +155,7 @@ class SimCoordinator(Host):
             volume_loop(store, rng=rng).start()
         if isinstance(world.volumes, UpdateChecks):
             UpdateLoop(store, world.volumes.registry, hub.return_grace_ms, rng=rng).start()
+            TrialLoop(store, world.volumes.registry, hub.return_grace_ms, rng=rng).start()
 
     def _ingress_feed(self, store: Store[State]) -> IngressFeed | None:
         return None

@@ -19,7 +19,7 @@ from typing import Final
 from cloudless.config import SchedulerConfig
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State, WorkloadKey, is_preempted
-from cloudless.coordinator.workloads.core import replica_deletion
+from cloudless.coordinator.workloads.core import kept_files
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import must_leave
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes
@@ -36,7 +36,7 @@ _WEIGHTS: Final = weights_of(SchedulerConfig())
 
 def is_deletion(plan: commands.ApplyPlan) -> bool:
     """Whether a user made this plan by deleting a replica. Every other plan is the leader's."""
-    return [stop.reason for stop in plan.stops] == [replica_deletion.REASON]
+    return [stop.reason for stop in plan.stops] == [kept_files.DELETED]
 
 
 @dataclass(slots=True)

@@ -428,7 +428,7 @@ MUTANTS: Final = (
         "a rollback restores a volume without keeping its data",
         "that no snapshot has",
         "coordinator.apps.updates.reverting:_keep",
-        (("    draft.take_snapshot(held, volumes.KEPT)\n    return waiting", '    return ""'),),
+        (("    draft.keep_present_data(held)\n    return waiting", '    return ""'),),
         profile=UPDATES,
         first=2,
     ),

@@ -4,7 +4,7 @@ An operation is a function of the `Project`, decorated with `operation`. It runs
 `project.asked` what it asked for and what the commands claimed. `guarantees` does the checking.
 """
 
-from cloudless.testing.changes.operations import data, edits, exposure, files, lifecycle
+from cloudless.testing.changes.operations import background, data, edits, exposure, files, lifecycle
 from cloudless.testing.changes.operations.registry import OPERATIONS, Operation
 
-__all__ = ["OPERATIONS", "Operation", "data", "edits", "exposure", "files", "lifecycle"]
+__all__ = ["OPERATIONS", "Operation", "background", "data", "edits", "exposure", "files", "lifecycle"]

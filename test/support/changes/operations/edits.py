@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from typing import Any
 
@@ -15,12 +17,14 @@ from cloudless.testing.changes.guarantees import Breach, deviations
 from cloudless.testing.changes.operations.registry import is_app, is_compose, operation, works
 from cloudless.testing.changes.project import NO_ANSWER, UNTRACKED, Project, Result
 from cloudless.testing.changes.source import APP, MOUNTS, Source, manifest
-from cloudless.testing.changes.stage import DB, WEB, Reach
+from cloudless.testing.changes.stage import DB, ROWS, WEB, Container, Reach
 
 CONSENT = "--allow-wider"
 _APPROVE = re.compile(r"app approve \S+ -n \S+ [0-9a-f]{7,}")
 _WIDER = re.compile("although|undoes|opens? |admit")
 _ATTEMPTS = 5
+_DETACHES = "to continue without it, add --erase-data"
+_NO_SNAPSHOT = re.compile("no copy can be kept|got no snapshot")
 _MOVE = re.compile(r"volume move \S+ --to \w+")  # the remedy for volumes on two nodes
 
 
@@ -100,8 +104,12 @@ def _send(project: Project, source: Source, through: EntryPoint, *flags: str) ->
     if not source.standby:
         project.asked.may_lose |= {f"the standby of {name}" for name in (source.rows, f"{APP}-{source.rows}")}
     result = through(project, *flags)
+    if not result.ok and _DETACHES in result.said and through is not entry_points.git:
+        project.counts["detached data"] += 1
+        through, flags = entry_points.own(project), (*flags, "--erase-data")
+        result = through(project, *flags)
     for _ in range(_ATTEMPTS):
-        if not result.ok and "no copy can be kept" in result.said and "Simulated: " in result.said:
+        if not result.ok and _NO_SNAPSHOT.search(result.said) and "out of reach" in result.said:
             result = through(project, *flags)  # the simulator makes some snapshots fail in every step
     if result.ok and through in entry_points.WAITING and not model.overruled:
         model.allowed[SITE] = granted[SITE]
@@ -178,12 +186,37 @@ def deploy_what_cannot_start(project: Project) -> None:
 
 @operation(works)
 def deploy_breaking_image(project: Project) -> None:
-    """Nobody could know that it fails. Only an unattended change must return by itself."""
-    through = entry_points.any_of(project)
-    _send(project, replace(project.source, tag=project.publish(breaks=True)), through)
-    project.damaged |= {project.source.rows, f"{APP}-{project.source.rows}"}
-    if through is not entry_points.git:
+    """Nobody could know that it fails. An app returns by itself, with every row that the old version wrote."""
+    through, (database,) = entry_points.any_of(project), (each for each in project.serving if each.role == DB)
+    returns = is_app(project) and not project.asked.disturbed
+    with keeping_late_rows(project, database) if returns else nullcontext():
+        _send(project, replace(project.source, tag=project.publish(breaks=True)), through)
+    if not returns:
+        project.damaged |= {project.source.rows, f"{APP}-{project.source.rows}"}
+    if not returns and through is not entry_points.git:
         project.asked.may_stop.add(DB)
+
+
+@operation(works, is_app)
+def deploy_while_snapshots_fail(project: Project) -> None:
+    """The image would ruin the rows, and nothing could bring them back."""
+    with project.stage.snapshots_failing():
+        project.save(replace(project.source, tag=project.publish(breaks=True)))
+        if entry_points.own(project)(project).ok:
+            raise Breach("Truth: an image that has no restore point was reported as running")
+        project.stage.pause(project.stage.patience_s)
+    project.save(project.source)
+    project.deployed = None
+
+
+@contextmanager
+def keeping_late_rows(project: Project, database: Container) -> Iterator[None]:
+    """The database writes until it stops, and none of that may be lost."""
+    facts = project.facts[project.mounts(database)[ROWS]]
+    with project.stage.writing(database) as written:
+        yield
+        project.stage.pause(project.stage.patience_s / 2)
+    facts |= {path.removeprefix(f"{ROWS}/"): text for path, text in written.items()}
 
 
 @operation(works)

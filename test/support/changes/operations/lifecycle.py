@@ -20,7 +20,7 @@ def update(project: Project) -> None:
     project.publish(tag, breaks=breaks)
     policy = ("app", "update-policy", APP)
     project.ctl(*policy, "--restore-data" if restores else "--no-restore-data")
-    if breaks and not restores:
+    if breaks and not restores and project.asked.disturbed:  # its node may be unable to say that it had no client
         project.damaged |= {name for name in project.volumes() if name.endswith(("rows", "tables"))}
     if chance.random() < 0.3:
         project.ctl(*policy, "--schedule=* * * * *")

@@ -45,5 +45,9 @@ def has_sites(project: Project) -> bool:
     return project.stage.sites is not None
 
 
+def is_simulated(project: Project) -> bool:
+    return project.stage.is_simulated
+
+
 def has_volumes(project: Project) -> bool:
     return bool(project.volumes())

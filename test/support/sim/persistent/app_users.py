@@ -29,7 +29,7 @@ from cloudless.core.model import WorkloadPhase
 from cloudless.core.replacing import replace
 from cloudless.core.rules import defaults
 from cloudless.core.syntax.labels import APP
-from cloudless.errors import FailedPrecondition
+from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.resources.app.model import App, AppMember, AppRevision, AppSpec
 from cloudless.resources.app.updates import AppUpdatePolicy
 from cloudless.resources.volume.model import VolumeSpec
@@ -113,7 +113,7 @@ class AppUsers(VolumeUsers):
         state, clock = self._state, next(iter(self._world.coordinators.values())).clock
         index, app = self._world.ledger.last_index, state.table(App)[NAMESPACE, name]
         draft = Draft(state, app, index=index, deadlines=Deadlines(clock.now_ms()))
-        with contextlib.suppress(FailedPrecondition):
+        with contextlib.suppress(FailedPrecondition, NotFound):
             decide(draft)
             return draft.entry() or commands.NoOp()
         return commands.NoOp()
@@ -125,9 +125,7 @@ class AppUsers(VolumeUsers):
             self._registry.tags[tag] = updates.digest(self._count + 2, rng.choice(_QUALITIES[tag]))
         if choice < 0.9:
             return self._decided(name, self._update)
-        return self._decided(
-            name, partial(advancing.cancel if choice < 0.93 else starting.begin_undo, actor="user/sim")
-        )
+        return self._decided(name, partial(advancing.cancel if choice < 0.93 else updates.undo, actor="user/sim"))
 
     def _update(self, draft: Draft) -> None:
         starting.record_check(draft, starting.Found(self._registry.tags, {}))
@@ -143,7 +141,7 @@ class AppUsers(VolumeUsers):
             last = app.update.updates[-1] if app.update and app.update.updates else None
             is_stopped = any(USER in each.stopped_by for each in records)
             if is_stopped and last is not None and not all(each.restored for each in last.volumes):
-                yield self._decided(name, partial(starting.begin_undo, actor="user/sim"))
+                yield self._decided(name, partial(updates.undo, actor="user/sim"))
             elif is_stopped or any(workload_status(state, each).failed for each in records):  # a fault killed it
                 yield commands.StartWorkloads(NAMESPACE, tuple(_APPS[name]), USER, rerun=True)
 
@@ -165,6 +163,6 @@ class AppUsers(VolumeUsers):
             (x.spec.volume, x.metadata.labels.get(volumes.PURPOSE)) for x in state.table(VolumeSnapshot).values()
         ]
         for volume in ("rows", "uploads"):
-            if (volume, volumes.COPY) in purposes or purposes.count((volume, volumes.BEFORE)) > 1:
+            if (volume, volumes.COPY) in purposes or purposes.count((volume, volumes.REVISION)) > 1:
                 return f"the snapshots of volume {volume} are not pruned"
         return self._world.volumes.missing(state)

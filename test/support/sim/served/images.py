@@ -13,12 +13,14 @@ from cloudless.errors import FailedPrecondition
 Program = Callable[[dict[str, Path]], bool]
 """What a container does at its start with its volumes, which it gets by mount path. Returns whether it then serves."""
 
+ONE_SHOT: Final = "registry.test/one-shot:1"  # its containers exit with status 0
 _PULL_S: Final = 1.0
 
 
 class Registry:
     def __init__(self) -> None:
         self.is_up = True
+        self.has_clients = False  # a program that fails accepts a connection first
         self.programs: dict[str, Program] = {}  # by digest
         self._tags: dict[str, str] = {}
 

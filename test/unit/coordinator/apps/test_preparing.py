@@ -285,13 +285,38 @@ def test_a_restart_gets_a_snapshot_if_the_name_has_another_image_by_now(digest, 
 
 
 @pytest.mark.parametrize(("fault", "cause"), [("breaks", "Broken"), ("holds", "node n1 made no progress")])
-def test_a_snapshot_that_cannot_be_taken_is_a_warning(fault, cause):
+def test_a_new_image_waits_for_a_snapshot_that_cannot_be_taken(fault, cause):
     fabric = Fabric()
+    before = fabric.running()
     setattr(fabric, fault, lambda task: task.capture)
     fabric.deploy(STATEFUL, image="db:2")
+    for _ in range(TIMEOUT_MS // 10_000):
+        if not fabric.view().status.reason:
+            fabric.advance(10_000)
+    assert (fabric.running(), fabric.view().rollout.phase) == (before, RolloutPhase.FAILED)
+    assert fabric.view().status.message.startswith(f"volume rows got no snapshot before the new image: {cause}")
+    setattr(fabric, fault, lambda task: False)
+    fabric.write("rows", "newer")
+    fabric.deploy(STATEFUL, image="db:2")
+    assert (fabric.images(), fabric.saved()) == ({"db:2"}, ["newer"])
+
+
+def test_a_snapshot_that_has_failed_is_tried_again_later():
+    fabric = Fabric()
+    fabric.breaks = lambda task: task.capture
+    fabric.deploy(STATEFUL, image="db:2")
+    fabric.breaks = lambda task: False
     fabric.advance(TIMEOUT_MS)
-    assert fabric.images() == {"db:2"}
-    assert fabric.view().warning.startswith(f"volume rows got no snapshot before the new image: {cause}")
+    assert (fabric.images(), fabric.saved()) == ({"db:2"}, ["old"])
+
+
+def test_an_undo_needs_no_snapshot():
+    fabric = Fabric()
+    fabric.deploy(STATEFUL, image="db:2")
+    fabric.breaks = lambda task: task.capture
+    fabric.do(UNDO)
+    assert fabric.images() == {"db:1"}
+    assert fabric.view().warning.startswith("volume rows got no snapshot")
 
 
 def test_a_snapshot_that_fails_once_is_taken_again():

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from functools import partial
+import re
 
 import pytest
 
@@ -12,12 +12,13 @@ from cloudless.coordinator.access.quotas.state import PutQuota
 from cloudless.coordinator.access.secrets.state import DeleteSecret, PutSecret
 from cloudless.coordinator.apps.core.history import judged_history, rollback_target
 from cloudless.coordinator.apps.definitions.state import AddAppRevision, DeleteApp, PutApp
-from cloudless.coordinator.apps.updates import advancing, starting
+from cloudless.coordinator.apps.updates import advancing, starting, way_back
 from cloudless.coordinator.apps.updates.draft import Draft
 from cloudless.coordinator.apps.updates.plan import Answer, plan, question_of
-from cloudless.coordinator.apps.updates.trial import Trial, last_verdict
+from cloudless.coordinator.apps.updates.trial import Trial, is_overtaken, last_verdict
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.health.liveness import RETURN_MS_MIN
+from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.network.ingress.backends import Backends
 from cloudless.coordinator.network.ingress.state import PutIngress
 from cloudless.coordinator.network.services.state import DeleteService, PutService
@@ -35,7 +36,7 @@ from cloudless.errors import FailedPrecondition
 from cloudless.problems.model import Facts
 from cloudless.problems.rules.updates import problems
 from cloudless.resources.app.model import App, AppMember, AppRevision, AppSpec
-from cloudless.resources.app.updates import SETTLE_MS, TIMEOUT_MS, AppUpdate, AppUpdatePolicy, AppUpdateVolume
+from cloudless.resources.app.updates import SETTLE_MS, TIMEOUT_MS, AppUpdate, AppUpdatePolicy
 from cloudless.resources.app.updates import AppUpdatePhase as Phase
 from cloudless.resources.ingress.model import IngressRule, IngressSpec
 from cloudless.resources.quota.model import QuotaSpec
@@ -43,6 +44,7 @@ from cloudless.resources.volume.model import VolumeSpec
 from cloudless.testing.fakes.fabric_model import NAMESPACE, refusal
 from cloudless.testing.fakes.snapshot_fabric import SnapshotFabric
 from cloudless.testing.fakes.volume_fabric import GIB, using
+from cloudless.testing.sim.persistent.updates import undo
 
 OLD, NEW, NEWER = ("sha256:" + digit * 64 for digit in "123")
 KEY = (NAMESPACE, "shop")
@@ -60,8 +62,9 @@ class Shop(SnapshotFabric):
 
     def __init__(self, *, volumes=True, **policy):
         self.registry, self.problems, self.leading_since_ms, self._update_due_ms = {"web:1": NEW}, {}, 0, None
-        self.grace_ms = RETURN_MS_MIN
+        self.grace_ms, self.trial, self.unvisited = RETURN_MS_MIN, Trial(0, now_ms=0), lambda replica: False
         super().__init__("n1", "n2")
+        self.apply(c.AnnounceCoordinator("c1", "1", SCHEMA), actor="coordinator/c1")
         self.configure(**policy)
         for name, volume, node in (("db", "rows", "n1"), ("web", "files", "n2")):
             self.declare(volume, VolumeSpec(GIB, node))
@@ -98,6 +101,7 @@ class Shop(SnapshotFabric):
             starting.record_check(draft, starting.Found(self.registry, {}))
             starting.begin(draft, actor=actor, restore_data=draft.policy.restore_data)
 
+        self.advance(1)
         self.decide(begin)
 
     def migrate(self):
@@ -134,7 +138,12 @@ class Shop(SnapshotFabric):
         return [self.read("rows"), self.read("files")]
 
     def saved(self):
-        ready = {name: each.status for name, each in self.snapshots().items() if each.status.root}
+        """By name, without the log index that some have."""
+        ready = {
+            re.sub(r"(?<=before)-\d+$", "", name): each.status
+            for name, each in self.snapshots().items()
+            if each.status.root
+        }
         return {name: self.stored[each.repository, each.id] for name, each in ready.items()}
 
     def reasons(self):
@@ -150,7 +159,27 @@ class Shop(SnapshotFabric):
         if (entry := draft.entry()) is not None:
             result = self.apply(entry).result
             assert result.accepted, result.message
-        return super().reconcile_dirty() + (entry is not None)
+        return self._judge() + super().reconcile_dirty() + (entry is not None)
+
+    def _judge(self):
+        """As the loop of trials, for the revision of an update."""
+        draft = self.draft()
+        if not (way_back.is_of_update(draft) and self.app.current.watched) or is_overtaken(draft):
+            return False
+        if self.trial.number != self.app.current.number:
+            self.trial = Trial(self.app.current.number, now_ms=self.now_ms)
+        verdict = self.trial.verdict(draft, leading_since_ms=self.leading_since_ms)
+        self._update_due_ms = min(filter(None, (self._update_due_ms, draft.deadlines.earliest_ms)), default=None)
+        if verdict is not None and verdict.outcome == "Failed":
+            unvisited = [each.id for each in self.state.replicas.values() if self.unvisited(each)]
+            draft = self.draft()
+            way = way_back.assess(draft, verdict.failure, failure=self.trial.failure, unvisited=unvisited)
+            way_back.from_update(draft, way)
+            verdict = draft.entry()
+        if verdict is not None:
+            result = self.apply(verdict).result
+            assert result.accepted, result.message
+        return verdict is not None
 
     def advance(self, ms):
         until_ms = self.now_ms + ms
@@ -167,19 +196,19 @@ def test_an_update_succeeds_once_it_has_settled_and_keeps_the_old_data():
     shop.advance(1)
     assert (shop.last.phase, shop.running(), shop.data()) == (Phase.SUCCEEDED, [NEW], ["migrated"] * 2)
     assert shop.app.current.images == {"db:1": OLD, "web:1": NEW}
-    assert shop.saved() == {"files.update-1-before": "old", "rows.update-1-before": "old"}
+    assert shop.saved() == {"files.before": "old", "rows.before": "old"}
     assert (shop.app.update.available, shop.reasons()) == ((), [])
 
 
-def test_the_snapshots_wait_for_the_last_writer():
+def test_the_snapshots_wait_for_the_last_writer_and_nothing_else_stops():
     shop = Shop()
-    shop.lingers = lambda replica: replica.workload == "db"
+    database, shop.lingers = shop.ready("db"), lambda replica: replica.workload == "web"
     shop.update()
-    assert shop.last.phase is Phase.STOPPING
-    shop.write("rows", "written while stopping")
+    assert shop.last.phase is Phase.SNAPSHOTTING
+    shop.write("files", "written while stopping")
     shop.lingers = lambda replica: False
     shop.settle()
-    assert shop.saved()["rows.update-1-before"] == "written while stopping"
+    assert (shop.saved()["files.before"], shop.ready("db")) == ("written while stopping", database)
 
 
 @pytest.mark.parametrize("restore_data", [False, True])
@@ -190,7 +219,7 @@ def test_a_failed_update_returns_to_the_old_images_and_on_request_to_the_old_dat
     shop.advance(SETTLE_MS)
     assert (shop.last.phase, shop.running()) == (Phase.ROLLED_BACK, [OLD])
     assert shop.data() == ["old" if restore_data else "migrated"] * 2
-    assert list(shop.saved().values()).count("migrated") == 2 * restore_data
+    assert list(shop.saved().values()).count("migrated") == 2
     assert (shop.app.update.failed_digests, shop.reasons()) == ((NEW,), ["UpdateFailed"])
     steps = "\n".join(next_steps(to_proto(shop.app, app_pb2.App).update.updates[-1], "shop", "default"))
     assert ("volume restore rows rows.update-1-kept" if restore_data else "rollback shop --restore-data") in steps
@@ -296,6 +325,7 @@ def test_an_outage_of_the_coordinators_does_not_use_up_the_timeout():
 
 def test_early_crashes_are_forgiven_and_endless_ones_are_not():
     shop = Shop()
+    shop.registry["db:1"] = NEW  # so the other may only be missing its database
     shop.migrate()
     shop.crash(4, looping=True)
     for restarts in range(5, 5 + TIMEOUT_MS // 50_000):
@@ -330,7 +360,8 @@ def full_quota(shop):
 
 OBSTACLES = {
     "cannot pull web:1: no space": lambda shop: shop.problems.update({"web:1": "no space"}),
-    "failed: Broken": lambda shop: setattr(shop, "breaks", lambda task: task.capture and task.capture.stopped),
+    "before the new image: Broken": lambda shop: setattr(shop, "breaks", lambda task: task.capture),
+    "no snapshot before": lambda shop: setattr(shop, "breaks", lambda task: task.capture and not shop.ready("web")),
     "volumesnapshots": full_quota,
 }
 
@@ -340,26 +371,90 @@ def test_an_update_that_cannot_be_prepared_changes_nothing(cause):
     shop = Shop()
     OBSTACLES[cause](shop)
     shop.update()
-    assert (shop.last.phase, shop.running(), shop.app.current.number) == (Phase.ABORTED, [OLD], 1)
+    assert (shop.last.phase, shop.running(), shop.app.current.images["web:1"]) == (Phase.ABORTED, [OLD], OLD)
     assert cause in shop.last.message
-    assert (shop.snapshots(), shop.app.update.failed_digests) == ({}, ())
+    assert (shop.data(), shop.app.update.failed_digests) == (["old"] * 2, ())
 
 
-@pytest.mark.parametrize("cause", ["user/test cancelled it", "node n2, which is Unreachable", "restored from a backup"])
+@pytest.mark.parametrize("cause", ["user/test cancelled it", "node n1, which is Unreachable"])
 def test_an_update_that_is_interrupted_before_its_rollout_starts_the_app_again(cause):
     shop = Shop()
-    shop.holds = lambda task: task.capture and task.capture.stopped
+    shop.holds = lambda task: task.capture and not shop.ready("web")
     shop.update()
-    assert (shop.last.phase, shop.ready("db")) == (Phase.SNAPSHOTTING, [])
+    assert (shop.last.phase, shop.ready("web")) == (Phase.SNAPSHOTTING, [])
     if "cancelled" in cause:
         shop.decide(advancing.cancel)
-    elif "backup" in cause:
-        shop.restore(shop.backup())
     else:
-        shop.set_state("n2", NodeState.UNREACHABLE)
+        shop.set_state("n1", NodeState.UNREACHABLE)
+    shop.holds = lambda task: False
     shop.settle()
-    assert (shop.last.phase, len(shop.ready("db"))) == (Phase.ABORTED, 1)
+    assert (shop.last.phase, shop.running()) == (Phase.ABORTED, [OLD])
     assert cause in shop.last.message
+
+
+def test_an_update_from_a_backup_of_the_coordinators_restores_nothing():
+    shop = Shop(restore_data=True)
+    shop.migrate()
+    shop.restore(shop.backup())
+    shop.settle()
+    assert (shop.last.phase, way_back.points(shop.draft())) == (Phase.FAILED, ())
+    assert "restored from a backup" in shop.last.message
+
+
+def started(shop):
+    """Has the new version of `web` run, and fail."""
+    shop.migrate()
+    shop.fail()
+    shop.advance(SETTLE_MS)
+
+
+@pytest.mark.parametrize(("has_clients", "data"), [(False, ["migrated", "old"]), (True, ["migrated", "migrated"])])
+def test_the_way_back_restores_only_what_no_client_can_have_written(has_clients, data):
+    shop = Shop()
+    database, shop.unvisited = shop.ready("db"), lambda replica: not has_clients
+    started(shop)
+    assert (shop.last.phase, shop.running(), shop.data(), shop.ready("db")) == (
+        Phase.ROLLED_BACK,
+        [OLD],
+        data,
+        database,
+    )
+    assert shop.saved().get("files.update-1-kept") == (None if has_clients else "migrated")
+
+
+def needing_database(shop):
+    shop.add("web", replace(mounting("files", image="web:1"), depends_on=(s.Dependency("db"),)))
+
+
+OTHER_CLIENTS = {
+    "none": lambda shop: None,
+    "a worker": lambda shop: shop.add("worker", mounting(image="worker:1")),
+    "a neighbour": lambda shop: shop.put("neighbour", mounting(image="worker:1")),
+    "a port": lambda shop: shop.do(
+        PutService(
+            s.Metadata("db", NAMESPACE),
+            ServiceSpec(workload="db", ports=(ServicePort("", 5432, node_port=5432),)),
+            network="10.43.0.0/16",
+        )
+    ),
+}
+
+
+@pytest.mark.parametrize("others", OTHER_CLIENTS)
+def test_the_way_back_restores_a_database_that_only_the_failed_version_has_used(others):
+    shop = Shop()
+    shop.unvisited = lambda replica: replica.workload == "web"
+    needing_database(shop)
+    OTHER_CLIENTS[others](shop)
+    started(shop)
+    assert shop.data() == ["old" if others == "none" else "migrated", "old"]
+
+
+def test_a_version_that_keeps_exiting_is_undone_without_a_wait():
+    shop = Shop()
+    shop.migrate()
+    shop.crash(2, looping=True)
+    assert shop.running() == [OLD]
 
 
 def test_a_node_that_is_away_is_not_blamed_on_the_images():
@@ -378,7 +473,7 @@ def test_a_rollback_is_retried_while_the_app_stays_stopped(step):
     shop = Shop(restore_data=True)
     shop.migrate()
     uid = shop.volume("rows").status.uid
-    repository = shop.snapshots()["rows.update-1-before"].status.repository
+    repository = shop.snapshots()[shop.last.volumes[1].before].status.repository
     shop.breaks = lambda task: getattr(task, step) and task.repository == repository
     shop.fail()
     shop.advance(400_000)
@@ -499,6 +594,7 @@ CANNOT_RESTART = {
 @pytest.mark.parametrize("cause", CANNOT_RESTART)
 def test_the_schedule_does_not_stop_a_workload_that_could_not_start_again(cause):
     shop = ShopWithPassword(schedule="@hourly")
+    shop.registry = {"db:1": NEW}
     (running,) = shop.ready("db")
     CANNOT_RESTART[cause](shop)
     shop.advance(2 * HOUR_MS)
@@ -509,22 +605,23 @@ def test_the_schedule_does_not_stop_a_workload_that_could_not_start_again(cause)
 @pytest.mark.parametrize("cause", CANNOT_RESTART)
 def test_an_update_checks_that_again_before_it_stops_the_app(cause):
     shop = ShopWithPassword()
-    (running,) = shop.ready("db")
+    shop.registry, (running,) = {"db:1": NEW}, shop.ready("db")
     shop.holds = lambda task: task.capture
     shop.update()
     CANNOT_RESTART[cause](shop)
     shop.holds = lambda task: False
     shop.settle()
-    assert (shop.ready("db"), shop.last.phase) == ([running], Phase.ABORTED)
-    assert cause in shop.last.message
+    shop.advance(3_000)
+    assert ([each.id for each in shop.ready("db")], shop.last.phase) == ([running.id], Phase.ABORTED)
+    assert cause.replace("/", " ") in shop.last.message
 
 
 def restore_rows(draft, actor):
-    held = (AppUpdateVolume("rows", before="rows.update-1-before"),)
+    held = (next(each for each in draft.update.volumes if each.name == "rows"),)
     starting.begin_restore(draft, AppUpdate(actor=actor, restores="point", volumes=held), cause="a user asked")
 
 
-@pytest.mark.parametrize("begin", [starting.begin_undo, restore_rows])
+@pytest.mark.parametrize("begin", [undo, restore_rows])
 @pytest.mark.parametrize("cause", ["secret/login does not exist", "node n1, which has its volumes, does not accept"])
 def test_a_return_to_old_data_is_refused_until_a_workload_that_could_not_start_again_is_stopped(begin, cause):
     shop = ShopWithPassword()
@@ -540,29 +637,41 @@ def test_a_return_to_old_data_is_refused_until_a_workload_that_could_not_start_a
 
 
 @pytest.mark.parametrize("cause", ["secret/login does not exist", "node n1, which has its volumes, does not accept"])
-def test_a_failed_or_cancelled_update_stops_no_workload_that_could_not_start_again(cause):
-    shop = ShopWithPassword()
+def test_the_way_back_stops_no_workload_that_could_not_start_again(cause):
+    shop = ShopWithPassword(restore_data=True)
     shop.migrate()
     (running,) = shop.ready("db")
     CANNOT_RESTART[cause](shop)
-    with pytest.raises(FailedPrecondition, match="workload db could not start again"):
-        shop.decide(advancing.cancel)
     shop.fail()
-    assert (shop.ready("db"), shop.last.phase) == ([running], Phase.FAILED)
-    assert "keeps its new images" in shop.last.message
+    shop.advance(SETTLE_MS)
+    assert (shop.ready("db"), shop.running(), shop.data()) == ([running], [OLD], ["migrated"] * 2)
+    assert "the data was not restored" in shop.last.message
     assert cause.replace("/", " ") in shop.last.message
 
 
-def test_an_app_is_neither_applied_nor_deleted_during_its_update():
-    shop = Shop()
+def test_an_app_is_neither_applied_nor_deleted_while_its_data_returns():
+    shop = Shop(restore_data=True)
     shop.migrate()
-    for command in (AddAppRevision(*KEY, AppRevision(3)), DeleteApp(*KEY)):
+    shop.holds = lambda task: task.restore
+    shop.decide(advancing.cancel)
+    for command in (AddAppRevision(*KEY, AppRevision(4)), DeleteApp(*KEY)):
         applied = shop.apply(command)
         assert (refusal(applied)[1], "--cancel" in applied.result.remedy) == ("UpdateInProgress", True)
-    shop.decide(advancing.cancel)
+    shop.holds = lambda task: False
     shop.advance(SETTLE_MS)
     assert (shop.last.phase, shop.running(), shop.app.update.failed_digests) == (Phase.ROLLED_BACK, [OLD], ())
     shop.do(DeleteApp(*KEY))
+
+
+@pytest.mark.parametrize("has_failed", [False, True])
+def test_a_deployment_ends_an_update_that_is_only_being_judged(has_failed):
+    shop = Shop()
+    shop.migrate()
+    if has_failed:
+        shop.fail()
+    shop.advance(1)
+    shop.do(AddAppRevision(*KEY, AppRevision(shop.app.current.number + 1)))
+    assert (shop.app.update.running, shop.reasons()) == (None, [])
 
 
 def test_a_workload_that_a_user_has_stopped_stays_stopped():
@@ -608,33 +717,24 @@ def test_old_snapshots_are_pruned_but_never_those_of_replaced_data():
         shop.registry["web:1"] = digest
         shop.update()
         shop.advance(SETTLE_MS)
-    assert [name for name in shop.saved() if "rows" in name] == ["rows.update-1-kept", "rows.update-3-before"]
-
-
-def test_pruning_is_planned_again_while_a_volume_is_unreachable():
-    shop = Shop()
-    shop.migrate()
-    shop.advance(SETTLE_MS)
-    assert shop._update_due_ms is None
-    shop.set_state("n1", NodeState.UNREACHABLE)  # its return will not mark the app
-    shop.settle()
-    assert shop._update_due_ms is not None
+    names = sorted(name for name in shop.snapshots() if "rows" in name)
+    assert names == [shop.last.volumes[1].before, "rows.update-1-kept"]
 
 
 def test_an_undo_returns_to_the_old_images_and_data_while_their_snapshots_exist():
     shop = Shop()
-    undo = partial(shop.decide, starting.begin_undo)
     with pytest.raises(FailedPrecondition, match="it has had no update"):
-        undo()
+        shop.decide(undo)
     shop.migrate()
     shop.advance(SETTLE_MS)
-    undo()
+    shop.decide(undo)
     shop.advance(SETTLE_MS)
     assert (shop.last.phase, shop.running(), shop.data()) == (Phase.ROLLED_BACK, [OLD], ["old"] * 2)
     assert (shop.saved()["rows.update-2-kept"], shop.app.update.failed_digests) == ("migrated", (NEW,))
-    shop.do(DeleteVolumeSnapshot(NAMESPACE, "rows.update-1-before"))
-    with pytest.raises(FailedPrecondition, match="was deleted"):
-        undo()
+    for volume in shop.last.volumes:
+        shop.do(DeleteVolumeSnapshot(NAMESPACE, volume.before))
+    with pytest.raises(FailedPrecondition, match="no snapshot from before them"):
+        shop.decide(undo)
 
 
 @pytest.mark.parametrize("command", [c.StopWorkloads(NAMESPACE, ("web",), "user"), c.DeleteWorkload(NAMESPACE, "web")])
