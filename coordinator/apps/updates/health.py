@@ -134,5 +134,5 @@ def _is_checked(state: State, replica: Replica) -> bool:
     spec = state.spec_of(replica)
     containers = spec.containers if spec else ()
     return replica.finished or any(
-        each.readiness_probe or (each.health_check and each.health_check.test) for each in containers
+        each.readiness_probe or (each.health_check and each.health_check.command) for each in containers
     )

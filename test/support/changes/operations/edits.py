@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import re
 import shutil
-from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from typing import Any
 
@@ -17,7 +15,7 @@ from cloudless.testing.changes.guarantees import Breach, deviations
 from cloudless.testing.changes.operations.registry import is_app, is_compose, operation, works
 from cloudless.testing.changes.project import NO_ANSWER, UNTRACKED, Project, Result
 from cloudless.testing.changes.source import APP, MOUNTS, Source, manifest
-from cloudless.testing.changes.stage import DB, ROWS, WEB, Container, Reach
+from cloudless.testing.changes.stage import DB, ROWS, WEB, Reach
 
 CONSENT = "--allow-wider"
 _APPROVE = re.compile(r"app approve \S+ -n \S+ [0-9a-f]{7,}")
@@ -188,9 +186,15 @@ def deploy_what_cannot_start(project: Project) -> None:
 def deploy_breaking_image(project: Project) -> None:
     """Nobody could know that it fails. An app returns by itself, with every row that the old version wrote."""
     through, (database,) = entry_points.any_of(project), (each for each in project.serving if each.role == DB)
-    returns = is_app(project) and not project.asked.disturbed
-    with keeping_late_rows(project, database) if returns else nullcontext():
+    facts, before = project.facts[project.mounts(database)[ROWS]], project.app()
+    with project.stage.writing(database) as late_rows:
         _send(project, replace(project.source, tag=project.publish(breaks=True)), through)
+        project.stage.pause(project.stage.patience_s / 2)
+    after = project.app()
+    is_revision = before is not None and after is not None and after.current.number > before.current.number
+    returns = is_revision and not project.asked.disturbed
+    if returns:
+        facts |= {path.removeprefix(f"{ROWS}/"): text for path, text in late_rows.items()}
     if not returns:
         project.damaged |= {project.source.rows, f"{APP}-{project.source.rows}"}
     if not returns and through is not entry_points.git:
@@ -207,16 +211,6 @@ def deploy_while_snapshots_fail(project: Project) -> None:
         project.stage.pause(project.stage.patience_s)
     project.save(project.source)
     project.deployed = None
-
-
-@contextmanager
-def keeping_late_rows(project: Project, database: Container) -> Iterator[None]:
-    """The database writes until it stops, and none of that may be lost."""
-    facts = project.facts[project.mounts(database)[ROWS]]
-    with project.stage.writing(database) as written:
-        yield
-        project.stage.pause(project.stage.patience_s / 2)
-    facts |= {path.removeprefix(f"{ROWS}/"): text for path, text in written.items()}
 
 
 @operation(works)
