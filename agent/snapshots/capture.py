@@ -63,6 +63,7 @@ def capture(
         if repeated := unchanged.repeat(repository, writer, about):
             progress.begin("uploading")
             snapshot, progress.files, progress.size_bytes = repeated
+            progress.unchanged = True
             return snapshot
         freezer = stack.enter_context(contextlib.closing(Freezer(top, pause_ms_max=0 if stopped else pause_ms_max)))
         inspector = Inspector(stack.enter_context(checksums.opened(work)), tree)

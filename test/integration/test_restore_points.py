@@ -41,7 +41,7 @@ def test_an_app_returns_from_before_the_damage_with_its_size_protection_and_rule
             shop.inside(fabric, f"echo {text} > /data/rows && sync")
             fabric.ctl("volume", "snapshot", "shop-data", "--name", text)
             fabric.wait_for(
-                lambda: text in (point := points()[-1])["volumes"][1].values() and "copy" in point, what="a copy"
+                lambda: text in (point := points()[-1])["volumes"][2].values() and "copy" in point, what="a copy"
             )
 
         def copied(kind: str, name: str) -> dict:

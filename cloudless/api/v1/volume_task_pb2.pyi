@@ -265,7 +265,7 @@ class RepositoryKeeper(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., snapshot_id: _Optional[int] = ..., full: _Optional[bool] = ...) -> None: ...
 
 class VolumeTaskStatus(_message.Message):
-    __slots__ = ("task_id", "state", "step", "done_bytes", "total_bytes", "transferred_bytes", "size_bytes", "files", "pause_ms", "root", "reason", "message", "epoch", "damage", "repaired", "damaged_snapshots", "damaged_files", "damaged_paths", "restored_percent")
+    __slots__ = ("task_id", "state", "step", "done_bytes", "total_bytes", "transferred_bytes", "size_bytes", "files", "pause_ms", "root", "reason", "message", "epoch", "damage", "repaired", "damaged_snapshots", "damaged_files", "damaged_paths", "restored_percent", "unchanged")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     STEP_FIELD_NUMBER: _ClassVar[int]
@@ -285,6 +285,7 @@ class VolumeTaskStatus(_message.Message):
     DAMAGED_FILES_FIELD_NUMBER: _ClassVar[int]
     DAMAGED_PATHS_FIELD_NUMBER: _ClassVar[int]
     RESTORED_PERCENT_FIELD_NUMBER: _ClassVar[int]
+    UNCHANGED_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     state: VolumeTaskState
     step: str
@@ -304,7 +305,8 @@ class VolumeTaskStatus(_message.Message):
     damaged_files: int
     damaged_paths: _containers.RepeatedScalarFieldContainer[str]
     restored_percent: int
-    def __init__(self, task_id: _Optional[str] = ..., state: _Optional[_Union[VolumeTaskState, str]] = ..., step: _Optional[str] = ..., done_bytes: _Optional[int] = ..., total_bytes: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., pause_ms: _Optional[int] = ..., root: _Optional[str] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., epoch: _Optional[int] = ..., damage: _Optional[_Union[DamageReport, _Mapping]] = ..., repaired: _Optional[int] = ..., damaged_snapshots: _Optional[_Iterable[int]] = ..., damaged_files: _Optional[int] = ..., damaged_paths: _Optional[_Iterable[str]] = ..., restored_percent: _Optional[int] = ...) -> None: ...
+    unchanged: bool
+    def __init__(self, task_id: _Optional[str] = ..., state: _Optional[_Union[VolumeTaskState, str]] = ..., step: _Optional[str] = ..., done_bytes: _Optional[int] = ..., total_bytes: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., pause_ms: _Optional[int] = ..., root: _Optional[str] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., epoch: _Optional[int] = ..., damage: _Optional[_Union[DamageReport, _Mapping]] = ..., repaired: _Optional[int] = ..., damaged_snapshots: _Optional[_Iterable[int]] = ..., damaged_files: _Optional[int] = ..., damaged_paths: _Optional[_Iterable[str]] = ..., restored_percent: _Optional[int] = ..., unchanged: _Optional[bool] = ...) -> None: ...
 
 class OpenVolumeTaskRequest(_message.Message):
     __slots__ = ("task_id", "source")

@@ -100,7 +100,7 @@ class VolumeSnapshotSpec(_message.Message):
     def __init__(self, volume: _Optional[str] = ...) -> None: ...
 
 class VolumeSnapshotStatus(_message.Message):
-    __slots__ = ("retries", "phase", "trigger", "id", "repository", "root", "parent", "node_id", "volume_uid", "history", "volume_created_at_ms", "volume_size_bytes", "stopped", "started_at_ms", "finished_at_ms", "size_bytes", "files", "transferred_bytes", "pause_ms", "message", "progress", "location", "reason", "location_warning", "restored", "unread", "held_by", "upload", "local", "authors")
+    __slots__ = ("retries", "phase", "trigger", "id", "repository", "root", "parent", "node_id", "volume_uid", "history", "volume_created_at_ms", "volume_size_bytes", "stopped", "started_at_ms", "finished_at_ms", "size_bytes", "files", "transferred_bytes", "pause_ms", "message", "progress", "location", "reason", "location_warning", "restored", "unread", "held_by", "upload", "local", "authors", "same_as")
     RETRIES_FIELD_NUMBER: _ClassVar[int]
     PHASE_FIELD_NUMBER: _ClassVar[int]
     TRIGGER_FIELD_NUMBER: _ClassVar[int]
@@ -131,6 +131,7 @@ class VolumeSnapshotStatus(_message.Message):
     UPLOAD_FIELD_NUMBER: _ClassVar[int]
     LOCAL_FIELD_NUMBER: _ClassVar[int]
     AUTHORS_FIELD_NUMBER: _ClassVar[int]
+    SAME_AS_FIELD_NUMBER: _ClassVar[int]
     retries: int
     phase: SnapshotPhase
     trigger: SnapshotTrigger
@@ -161,7 +162,8 @@ class VolumeSnapshotStatus(_message.Message):
     upload: SnapshotUpload
     local: LocalSnapshot
     authors: _containers.RepeatedCompositeFieldContainer[SnapshotAuthor]
-    def __init__(self, retries: _Optional[int] = ..., phase: _Optional[_Union[SnapshotPhase, str]] = ..., trigger: _Optional[_Union[SnapshotTrigger, str]] = ..., id: _Optional[int] = ..., repository: _Optional[str] = ..., root: _Optional[str] = ..., parent: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., history: _Optional[str] = ..., volume_created_at_ms: _Optional[int] = ..., volume_size_bytes: _Optional[int] = ..., stopped: _Optional[bool] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[_volume_pb2.TaskProgress, _Mapping]] = ..., location: _Optional[str] = ..., reason: _Optional[str] = ..., location_warning: _Optional[str] = ..., restored: _Optional[_Union[_volume_task_pb2.RestoreTest, _Mapping]] = ..., unread: _Optional[_Union[ReadFailure, _Mapping]] = ..., held_by: _Optional[_Iterable[str]] = ..., upload: _Optional[_Union[SnapshotUpload, _Mapping]] = ..., local: _Optional[_Union[LocalSnapshot, _Mapping]] = ..., authors: _Optional[_Iterable[_Union[SnapshotAuthor, _Mapping]]] = ...) -> None: ...
+    same_as: int
+    def __init__(self, retries: _Optional[int] = ..., phase: _Optional[_Union[SnapshotPhase, str]] = ..., trigger: _Optional[_Union[SnapshotTrigger, str]] = ..., id: _Optional[int] = ..., repository: _Optional[str] = ..., root: _Optional[str] = ..., parent: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., history: _Optional[str] = ..., volume_created_at_ms: _Optional[int] = ..., volume_size_bytes: _Optional[int] = ..., stopped: _Optional[bool] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[_volume_pb2.TaskProgress, _Mapping]] = ..., location: _Optional[str] = ..., reason: _Optional[str] = ..., location_warning: _Optional[str] = ..., restored: _Optional[_Union[_volume_task_pb2.RestoreTest, _Mapping]] = ..., unread: _Optional[_Union[ReadFailure, _Mapping]] = ..., held_by: _Optional[_Iterable[str]] = ..., upload: _Optional[_Union[SnapshotUpload, _Mapping]] = ..., local: _Optional[_Union[LocalSnapshot, _Mapping]] = ..., authors: _Optional[_Iterable[_Union[SnapshotAuthor, _Mapping]]] = ..., same_as: _Optional[int] = ...) -> None: ...
 
 class SnapshotUpload(_message.Message):
     __slots__ = ("id", "node_id", "repository", "parent", "failure", "failures", "failed_at_ms")

@@ -21,6 +21,7 @@ class Progress:
     repaired: int = 0  # chunks that a check has written again
     damaged_snapshots: tuple[int, ...] = ()  # the ids of older snapshots that it could not mend
     restored_percent: int = 0  # of the snapshot's data that a check restored into scratch space
+    unchanged: bool = False  # a capture has found every file as its parent has it
 
     def begin(self, step: str, total_bytes: int = 0) -> None:
         self.step, self.done_bytes, self.total_bytes = step, 0, total_bytes

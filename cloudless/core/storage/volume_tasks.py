@@ -215,3 +215,4 @@ class VolumeTaskStatus:
     repaired: Annotated[int, Since(18)] = 0  # chunks that a check has written again
     damaged_snapshots: Annotated[tuple[int, ...], Since(18)] = ()  # the ids of older snapshots that it could not mend
     restored_percent: Annotated[int, Since(19)] = 0  # of the snapshot's data that a check restored into scratch space
+    unchanged: Annotated[bool, Since(20)] = False  # a capture has found every file as its parent has it

@@ -120,6 +120,7 @@ class VolumeSnapshotStatus:
     upload: Annotated[SnapshotUpload | None, Since(20)] = None  # not None: it is only in the fabric so far
     local: Annotated[LocalSnapshot | None, Since(20)] = None  # beside `repository`, which is then at its destination
     authors: Annotated[tuple[SnapshotAuthor, ...], Since(20)] = ()
+    same_as: Annotated[int, Since(20)] = 0  # the id of the first snapshot with the same files; 0: none is known
 
 
 @quick_frozen

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
+from itertools import groupby
 
 from cloudless.backups.repository.about import ID_CHARS
 from cloudless.coordinator.apps.core import members
@@ -30,6 +31,17 @@ from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSna
 def listed(state: State, app: App) -> list[RestorePoint]:
     """Returns the app's points, oldest first, without those that are about to be removed."""
     return [point for point in points_of(state, app) if is_whole(state, point)]
+
+
+def distinct(state: State, app: App) -> list[RestorePoint]:
+    """Returns the points to show: the newest of successive ones with the same revision and files."""
+
+    def contents(point: RestorePoint) -> object:
+        snapshots = filter(None, (snapshot_of(state, point.metadata.namespace, part) for part in point.volumes))
+        files = [snapshot.status.same_as or snapshot.status.id for snapshot in snapshots]
+        return files, point.app_revision.number, bool(problem_of(state, point))
+
+    return [list(equal)[-1] for _, equal in groupby(listed(state, app), key=contents)]
 
 
 def problem_of(state: State, point: RestorePoint) -> str:

@@ -46,7 +46,7 @@ class RestorePoints(BaseHandlers):
         state = self._backend.state
         app = _app_of(state, request)
         points = await work_pool.run(
-            current().caller.share, lambda: [_rendered(state, app, point) for point in choice.listed(state, app)]
+            current().caller.share, lambda: [_rendered(state, app, point) for point in choice.distinct(state, app)]
         )
         return pb.ListRestorePointsResponse(points=points)
 

@@ -141,6 +141,10 @@ def _record_capture(t: Transition, assigned: BoundTask, status: VolumeTaskStatus
             progress=None,
             authors=authors_of(t.state, volume) if versions.level(t.state) >= UPLOAD_SCHEMA else (),
         )
+        if status.unchanged and (
+            parent := t.state.table(VolumeSnapshot).get((assigned.key[0], snapshot.status.parent))
+        ):
+            done = replace(done, same_as=parent.status.same_as or parent.status.id)
         if is_external(volume.spec):  # it has no size, and its message names the files that it lacks
             needed_bytes = size_for(0, status.size_bytes + (status.files + 1) * _FILE_BYTES)
             done = replace(done, volume_size_bytes=needed_bytes, message=status.message[:MESSAGE_MAX])

@@ -14,12 +14,13 @@ from cloudless.backups.repository.about import About, key_check
 from cloudless.coordinator.access.secrets import destinations
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.versions import level
 from cloudless.coordinator.rpc.access import AGENT
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.storage.buckets.sealing import internal_bucket
-from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES
+from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, UPLOAD_SCHEMA
 from cloudless.coordinator.volumes.core.standbys import is_standby, round_of
 from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask
 from cloudless.coordinator.volumes.snapshots import key_holders, results, scrubs
@@ -54,6 +55,7 @@ def report_entry(state: State, node_id: str, status: VolumeTaskStatus, *, now_ms
         damaged_paths=tuple(path[-PATH_LENGTH_MAX:] for path in status.damaged_paths[:PATHS_MAX]),
         damage=status.damage and scrubs.bounded(status.damage),
         damaged_snapshots=status.damaged_snapshots[:_SNAPSHOTS_MAX],
+        unchanged=status.unchanged and level(state) >= UPLOAD_SCHEMA,
     )
     if status.state is VolumeTaskState.RUNNING:
         scrub = assigned.task.scrub

@@ -6,7 +6,9 @@ from collections.abc import Callable
 
 from cloudless.coordinator.core.commands import Command, ReportNode, UpdateNode
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.versions import level
 from cloudless.coordinator.fsm.machine import Applied
+from cloudless.coordinator.volumes.core.snapshots import UPLOAD_SCHEMA
 from cloudless.coordinator.volumes.core.tasks import assigned_tasks
 from cloudless.coordinator.volumes.persistent.state import PutVolume
 from cloudless.coordinator.volumes.snapshots import controller
@@ -149,8 +151,11 @@ class SnapshotFabric(VolumeFabric):
 
     def _result(self, task: VolumeTask) -> VolumeTaskStatus:
         if task.capture is not None:
-            self.stored[task.repository, task.capture.snapshot_id] = self.contents.get(task.volume_uid, "")
-            return VolumeTaskStatus(task.id, VolumeTaskState.DONE, root="root", epoch=task.capture.epoch)
+            capture, files = task.capture, self.contents.get(task.volume_uid, "")
+            self.stored[task.repository, capture.snapshot_id] = files
+            is_same = capture.parent is not None and self.stored.get((task.repository, capture.parent.id)) == files
+            done = VolumeTaskStatus(task.id, VolumeTaskState.DONE, root="root", epoch=capture.epoch)
+            return replace(done, unchanged=is_same and level(self.state) >= UPLOAD_SCHEMA)
         if task.upload is not None:
             number = task.upload.snapshot.id
             self.stored[task.repository, number] = self.stored[task.upload.source, number]

@@ -87,6 +87,7 @@ from cloudless.testing.golden import certificates as golden_certificates
 from cloudless.testing.golden import console_sessions as golden_console_sessions
 from cloudless.testing.golden import default_standbys as golden_default_standbys
 from cloudless.testing.golden import image_digests as golden_image_digests
+from cloudless.testing.golden import kept_files as golden_kept_files
 from cloudless.testing.golden import last_lines as golden_last_lines
 from cloudless.testing.golden import master_keys as golden_master_keys
 from cloudless.testing.golden import mended_standbys as golden_mended_standbys
@@ -218,6 +219,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "image_digests": lambda: _encoded(golden_image_digests.commands()),
     "app-git": lambda: _encoded(golden_app_git.commands(_START_MS)),
     "app_updates": lambda: _encoded(golden_app_updates.commands()),
+    "kept_files": lambda: _encoded(golden_kept_files.commands()),
     "stops": lambda: _encoded(golden_stops.commands()),
     "app_networks": lambda: _encoded(golden_app_networks.commands()),
     "standbys": lambda: _encoded(golden_standbys.commands()),

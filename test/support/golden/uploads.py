@@ -68,3 +68,5 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield _step("first", v.UploadStep.RELEASE)
     yield from _take("third")  # 24, 25
     yield _result(f"capture-{_UID}-25")  # it begins again, at the target
+    same = tasks.VolumeTaskStatus(f"capture-{_UID}-26", tasks.VolumeTaskState.DONE, root="same", unchanged=True)
+    yield _NODE, v.RecordVolumeTask("a", same)

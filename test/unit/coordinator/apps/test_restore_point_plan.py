@@ -107,6 +107,15 @@ def test_a_point_has_the_time_of_its_data_and_the_revision_that_wrote_it_however
     assert found == [("by-first", 1, taken[0]), ("by-second", 2, taken[1])]
 
 
+def test_the_points_of_an_idle_app_are_shown_as_one(shop):
+    shop.advance(2 * HOUR_MS)
+    shop.write("rows", "order")
+    shop.advance(2 * HOUR_MS)
+    points = shop.points()
+    assert len(points) == 5
+    assert choice.distinct(shop.state, shop.state.table(App)[NAMESPACE, "shop"]) == [points[2], points[4]]
+
+
 def test_a_snapshot_that_finishes_after_later_ones_gets_into_a_point(shop):
     shop.advance(120_000)
     shop.holds = lambda task: task.capture and task.volume_uid == shop.volume("files").status.uid

@@ -66,7 +66,7 @@ def test_tags_are_permanent():
         "put_ingress": 189, "delete_ingress": 190, "report_ingress": 191, "report_node_ports": 231,
         "advance_volume_standby": 232,
         "import_volume_snapshot": 222,
-        "put_quota": 105, "delete_quota": 106,
+        "put_quota": 105, "delete_quota": 106, "pause_workloads": 107,
         "start_authority_rotation": 115, "acknowledge_authority": 116, "finish_authority_rotation": 117,
         "abort_authority_rotation": 118, "record_certificates": 119,
         "put_bucket": 130, "delete_bucket": 131, "configure_bucket": 132, "add_bucket_key": 133,
