@@ -11,8 +11,8 @@ from cloudless.resources.volumesnapshot.model import SnapshotAuthor
 def authors_of(state: State, volume: PersistentVolume) -> tuple[SnapshotAuthor, ...]:
     """Returns the revision in effect of each app that owns or mounts the volume."""
     namespace = volume.metadata.namespace
-    records = (volume, *mounting(state, namespace, volume.metadata.name))
-    names = sorted({record.metadata.labels.get(APP, "") for record in records})
+    users = (user.metadata for user in mounting(state, namespace, volume.metadata.name))
+    names = sorted({metadata.labels.get(APP, "") for metadata in (volume.metadata, *users)})
     apps = filter(None, (state.table(App).get((namespace, name)) for name in names))
     return tuple(SnapshotAuthor(app.metadata.name, _in_effect(state, app, volume)) for app in apps if app.history)
 

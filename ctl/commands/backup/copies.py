@@ -10,11 +10,10 @@ from cloudless.api import rpc
 from cloudless.api.v1 import bucket_snapshot_pb2, volume_pb2
 from cloudless.api.v1 import offsite_pb2 as pb
 from cloudless.ctl.app import App
-from cloudless.ctl.cli.following import follow
+from cloudless.ctl.commands.bucket.snapshot import await_bucket
 from cloudless.ctl.commands.volume import snapshots
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.resources.bucket.resource import STUB as BUCKETS
-from cloudless.ctl.resources.bucket.snapshots import activity
 from cloudless.ctl.resources.stub import Query
 from cloudless.ctl.resources.volume.resource import STUB as VOLUMES
 from cloudless.ctl.resources.volume.resource import location
@@ -72,17 +71,6 @@ def _ask_bucket(app: App, name: str) -> functools.partial[Any]:
     request = bucket_snapshot_pb2.RequestBucketSnapshotRequest(namespace=app.namespace, name=name)
     rpc.RequestBucketSnapshot(app.client, request)
     return functools.partial(await_bucket, app, name)
-
-
-def await_bucket(app: App, name: str, timeout_ms: int) -> Any:
-    """Waits for the bucket's requested snapshot, and returns the bucket. Raises FailedPrecondition (SnapshotFailed),
-    DeadlineExceeded."""
-    read = functools.partial(BUCKETS.get, app, app.namespace, name)
-    bucket = follow(app, f"bucket/{name}", read=read, doing=activity, timeout_ms=timeout_ms)
-    if bucket.snapshots.failures or not bucket.snapshots.latest:
-        message = bucket.snapshots.message or "its destination has changed"
-        raise FailedPrecondition(f"the snapshot of bucket/{name} failed: {message}", reason="SnapshotFailed")
-    return bucket
 
 
 @contextlib.contextmanager

@@ -1,6 +1,7 @@
 """Implements `bucket snapshot`, which copies a bucket to its external destination."""
 
-from typing import Annotated
+import functools
+from typing import Annotated, Any
 
 import typer
 
@@ -9,12 +10,13 @@ from cloudless.api.v1 import bucket_snapshot_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms
 from cloudless.ctl.cli import options
-from cloudless.ctl.cli.following import TIMEOUT, Wait
+from cloudless.ctl.cli.following import TIMEOUT, Wait, follow
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources.bucket import snapshots
 from cloudless.ctl.resources.bucket.resource import STUB
 from cloudless.ctl.resources.cells import rough_bytes
+from cloudless.errors import FailedPrecondition
 
 
 @command("snapshot")
@@ -41,8 +43,6 @@ def snapshot(
     \b
     cloudlessctl bucket snapshot photos
     """
-    from cloudless.ctl.commands.backup.copies import await_bucket  # loads the whole `backup` group
-
     timeout_ms, shown = duration_ms(timeout, "--timeout"), f"bucket/{name}"
     request = bucket_snapshot_pb2.RequestBucketSnapshotRequest(namespace=app.namespace, name=name)
     rpc.RequestBucketSnapshot(app.client, request)
@@ -56,3 +56,14 @@ def snapshot(
         app.note(f"warning: {last.message}")
     sizes = f"{last.objects} objects, {rough_bytes(last.size_bytes)}, {rough_bytes(last.transferred_bytes)} added"
     formats.print_result(app, format, snapshots.data(bucket), f"snapshot {last.latest} ready: {sizes}")
+
+
+def await_bucket(app: App, name: str, timeout_ms: int) -> Any:
+    """Waits for the bucket's requested snapshot, and returns the bucket. Raises FailedPrecondition (SnapshotFailed),
+    DeadlineExceeded."""
+    read = functools.partial(STUB.get, app, app.namespace, name)
+    bucket = follow(app, f"bucket/{name}", read=read, doing=snapshots.activity, timeout_ms=timeout_ms)
+    if bucket.snapshots.failures or not bucket.snapshots.latest:
+        message = bucket.snapshots.message or "its destination has changed"
+        raise FailedPrecondition(f"the snapshot of bucket/{name} failed: {message}", reason="SnapshotFailed")
+    return bucket
