@@ -244,8 +244,7 @@ def test_from_a_wheel_through_a_reboot_to_a_server(tmp_path, photos):
         assert "cloudless" not in first.type("systemctl --user --failed").stdout
 
         assert "has moved to" in shown(first.type("cloudlessctl start")).stderr
-        assert "/data of replica default/notes-web" in first.type("cloudlessctl stop", check=False).stderr
-        first.type("cloudlessctl stop --erase-data")
+        first.type("cloudlessctl stop")
         first.type(MAP.format("alone", "-e PAUSE_S=0"))
         assert workers(first, "alone") == {("pi", "x86_64")}
 

@@ -63,7 +63,7 @@ EXPECTED = {
         SyncApp ApproveAppCommit
         RestoreApp UpdateApp UndoAppUpdate CancelAppUpdate
         PutBucket DeleteBucket IssueBucketKey RevokeBucketKey RequestBucketSnapshot GetStepLogs
-        Infer StopWorkloads StartWorkloads GetLastLines
+        Infer StopWorkloads StartWorkloads PauseWorkloads GetLastLines ListProcesses
         StartWorkflowRun CancelWorkflowRun RerunWorkflowRun DeleteWorkflowRun ResolveIncident SetWorkflowRunVariables
         MigrateWorkflowRun
         MoveWorkflowRun PollTasks RenewTask CompleteTask FailTask PutWorkflow DeleteWorkflow

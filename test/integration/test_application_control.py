@@ -6,14 +6,11 @@ import json
 from collections.abc import Iterator
 from functools import partial
 from typing import Any
-from unittest.mock import Mock
 
 import pytest
 
 from cloudless.agent.volumes.disk import filesystems
-from cloudless.ctl.app import App
-from cloudless.ctl.commands.local import replica_data
-from cloudless.ctl.commands.machine.survey import Survey
+from cloudless.core.translated.image_volumes import DECLINED
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
 from cloudless.testing import waiting
@@ -23,7 +20,8 @@ from cloudless.testing.missing import missing
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("application-control"), pytest.mark.timeout(400)]
 
-IMAGE = "cloudless.local/with-volume:test"
+IMAGE, PLAIN = "cloudless.local/with-volume:test", "cloudless.local/plain:test"
+WITHOUT_ROOM = {"image": IMAGE, "replicaAnnotations": {DECLINED: "true"}}  # as if no node had had space for its VOLUME
 NODE = AgentPlan("n1", 1, runtimes=("containerd",), settings={"owner-disk": "1Gi"})
 ONCE = {"policy": "Never", "keepFinished": True}
 
@@ -35,13 +33,14 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalFabric]:
     with running_fabric(root, tag="clappc", agents=[NODE], coordinator_settings=settings, in_process_ctl=True) as local:
         image = write_image(root / "image.tar", IMAGE, [directory("data")], config={"Volumes": {"/data": {}}})
         local.ctl("image", "import", str(image))
+        local.ctl("image", "import", str(write_image(root / "plain.tar", PLAIN, [directory("data")], config={})))
         yield local
 
 
 @pytest.fixture
 def fabric(shared: LocalFabric) -> Iterator[LocalFabric]:
     yield shared
-    shared.ctl("delete", "workloads,autoscalers,disruptionbudgets", "--all", "--wait", check=False)
+    shared.ctl("delete", "workloads,autoscalers,disruptionbudgets", "--all", "--wait", "--erase-data", check=False)
     shared.ctl("uncordon", "n1")
 
 
@@ -53,9 +52,9 @@ def document(kind: str, name: str, **spec: Any) -> str:
     )
 
 
-def workload(name: str, script: str = "exec sleep 100000", *, mounts: Any = (), **more: Any) -> str:
+def workload(name: str, script: str = "exec sleep 100000", *, image: str = PLAIN, mounts: Any = (), **more: Any) -> str:
     resources = {"requests": {"cpu": "20m", "memory": "16Mi"}, "limits": {"cpu": "200m", "memory": "128Mi"}}
-    main = {"name": "main", "image": IMAGE, "command": ["sh", "-c", script], "resources": resources}
+    main = {"name": "main", "image": image, "command": ["sh", "-c", script], "resources": resources}
     return document(
         "Workload",
         name,
@@ -101,6 +100,7 @@ def test_a_dependent_starts_after_a_task_that_runs_once(fabric: LocalFabric) -> 
 
 def test_plan_names_what_an_update_erases_even_of_a_crashed_container(fabric: LocalFabric) -> None:
     scratch = {"volumes": [{"name": "tmp", "ephemeral": {}}], "mounts": [{"name": "tmp", "mountPath": "/scratch"}]}
+    scratch |= WITHOUT_ROOM
     apply(fabric, workload("db", "exit 1", restartPolicy=ONCE, **scratch), check=False)
     until(lambda: fabric.ctl("get", "workload", "db").stdout, lambda stdout: "Failed" in stdout, what="its end")
     update = workload("db", **scratch)
@@ -141,7 +141,7 @@ def test_the_volume_of_a_compose_services_image_is_kept(fabric: LocalFabric) -> 
 
 
 def test_written_image_volume_is_erased_only_with_the_flag(fabric: LocalFabric) -> None:
-    first, second = workload("db"), workload("db", "exec sleep 99999")
+    first, second = workload("db", **WITHOUT_ROOM), workload("db", "exec sleep 99999", **WITHOUT_ROOM)
     apply(fabric, first)
     apply(fabric, second)  # nothing is written yet
     until(lambda: len(fabric.get("replicas")), lambda count: count == 1, what="one replica")
@@ -151,27 +151,25 @@ def test_written_image_volume_is_erased_only_with_the_flag(fabric: LocalFabric) 
         lambda stderr: "--erase-data" in stderr,
         what="the plan",
     )
-    for words in ("apply -f -", "rollout restart db", "rollout undo db", "scale db --replicas 0", "drain n1"):
+    changes = ("apply -f -", "rollout restart db", "rollout undo db", "scale db --replicas 0", "drain n1")
+    for words in (*changes, "delete workload db", "delete -f -"):
         refused = fabric.ctl(*words.split(), stdin=first, check=False)
         assert (refused.returncode, "/data of replica db-" in refused.stderr) == (1, True), refused.stderr
     assert fabric.ctl("exec", "workload/db", "--", "cat", "/data/db").stdout == "rows\n"
     assert "configured" in fabric.ctl("apply", "-f", "-", "--erase-data", stdin=first).stdout
 
 
-def test_stop_keeps_a_written_image_volume_or_refuses(fabric: LocalFabric, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(replica_data, "survey", lambda *_: Survey(node="n1"))
-
-    def stops_coordinator_first(*running: str) -> bool:
-        app = App(environment={"CLOUDLESS_CONFIG": str(fabric.context_file)})
-        return replica_data.protect(app, Mock(is_running=running.__contains__))
-
-    apply(fabric, workload("db"))
-    assert not stops_coordinator_first("agent")
-    fabric.ctl("exec", "workload/db", "--", "sh", "-c", "echo rows > /data/db")
-    until(lambda: stops_coordinator_first("agent", "coordinator"), what="the write to be noticed")
-    assert not stops_coordinator_first("coordinator")
-    with pytest.raises(CloudlessError, match="/data of replica default/db-"):
-        stops_coordinator_first("agent")
+def test_the_volume_of_any_services_image_is_kept(fabric: LocalFabric) -> None:
+    if why := filesystems.why_unavailable():
+        missing(f"volumes: {why}")
+    try:
+        apply(fabric, workload("db", image=IMAGE))
+        fabric.ctl("exec", "workload/db", "--", "sh", "-c", "echo rows > /data/db")
+        assert "configured" not in apply(fabric, workload("db", image=IMAGE)).stdout
+        apply(fabric, workload("db", "exec sleep 99999", image=IMAGE))
+        assert fabric.ctl("exec", "workload/db", "--", "cat", "/data/db").stdout == "rows\n"
+    finally:
+        fabric.ctl("delete", "workload", "db", "--volumes", "--wait")
 
 
 def test_a_compose_service_without_room_for_a_volume_refuses_the_whole_update(fabric: LocalFabric) -> None:
@@ -185,7 +183,7 @@ def test_a_compose_service_without_room_for_a_volume_refuses_the_whole_update(fa
     refused = fabric.ctl("apply", "-f", "-", stdin=project(2), check=False)
     assert ("/data of replica" in refused.stderr, "nothing was applied" in refused.stderr) == (True, True)
     refused = fabric.ctl("delete", "-f", "-", stdin=project(1), check=False)
-    assert ("/data of replica" in refused.stderr, "nothing was deleted" in refused.stderr) == (True, True)
+    assert (refused.returncode, "/data of replica" in refused.stderr, refused.stdout) == (1, True, "")
     assert "configured" in fabric.ctl("apply", "-f", "-", "--erase-data", stdin=project(2)).stdout
     assert "workload/store deleted" in fabric.ctl("delete", "-f", "-", "--erase-data", stdin=project(2)).stdout
 
@@ -229,7 +227,7 @@ def test_plan_drain_simulate_and_remove_name_a_persistent_volume(fabric: LocalFa
 
 
 def test_a_drain_names_the_budget_that_holds_it(fabric: LocalFabric) -> None:
-    recreated = workload("web", rollout={"strategy": "Recreate"})  # which a drain would stop at once
+    recreated = workload("web", rollout={"strategy": "Recreate"}, **WITHOUT_ROOM)  # which a drain would stop at once
     apply(fabric, document("DisruptionBudget", "all", minAvailable="100%"), recreated)
     held = fabric.ctl("drain", "n1", "--timeout", "1s", check=False)
     assert (held.returncode, "disruption budget default/all holds web-" in held.stderr) == (6, True), held.stderr

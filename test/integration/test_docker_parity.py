@@ -191,7 +191,6 @@ def differences(observed):
 # By the row of the page that describes it: patterns for the names of the facts that differ.
 DOCUMENTED = {
     "Variables": ["env:CLOUDLESS_*"],
-    "Restarts": ["kept:/tmp"],
     "Capabilities": [f"capability:{number}:*" for number in (8, 13, 18, 27, 29, 31)],
     "Privileges": [
         "status:NoNewPrivs",

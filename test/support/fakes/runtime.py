@@ -164,6 +164,7 @@ class _FakeContainer:
 @dataclass(slots=True)
 class _FakeSandbox:
     view: SandboxView
+    files_id: str = ""
     containers: dict[str, _FakeContainer] = field(default_factory=dict)
 
 
@@ -200,6 +201,7 @@ class FakeDevice:
         self.serving: frozenset[str] | None = None  # None: not set yet
         self.calls: deque[tuple[str, str]] = deque(maxlen=10_000)
         self.sandboxes: dict[str, _FakeSandbox] = {}
+        self.files: dict[str, list[str]] = {}  # by files id: the replicas that have had them
         self.over_limit: dict[str, str] = {}  # for each replica over its storage limit, a description
         self.disk_use: dict[str, int] = {}  # by replica, in bytes
         self.volume_disk = FakeVolumeDisk()
@@ -319,7 +321,10 @@ class FakeRuntime:
             view = SandboxView(
                 sandbox.replica_id, sandbox.namespace, sandbox.workload, sandbox.generation, "127.0.0.1", ports
             )
-            self.device.sandboxes[sandbox.replica_id] = _FakeSandbox(view)
+            if sandbox.files_id:
+                assert not self._users(sandbox.files_id), f"{sandbox.replica_id} gets files that another replica has"
+                self.device.files.setdefault(sandbox.files_id, []).append(sandbox.replica_id)
+            self.device.sandboxes[sandbox.replica_id] = _FakeSandbox(view, sandbox.files_id)
         return self._view(sandbox.replica_id)
 
     async def prepare_image(self, sandbox: Sandbox, container: Container, *, tell: Callable[[str, str], None]) -> str:
@@ -418,6 +423,19 @@ class FakeRuntime:
                 self.device.exit(replica_id, name, code=137)
             del self.device.sandboxes[replica_id]
             shutil.rmtree(self.device.directory / replica_id, ignore_errors=True)
+
+    async def set_files_aside(self, replica_id: str, files_id: str) -> None:
+        self.device.enter("set_files_aside", replica_id)
+
+    def kept_files(self) -> frozenset[str]:
+        return frozenset(self.device.files)
+
+    async def discard_files(self, files_id: str) -> None:
+        assert not self._users(files_id), f"the files {files_id} are deleted while a replica has them"
+        self.device.files.pop(files_id, None)
+
+    def _users(self, files_id: str) -> set[str]:
+        return {replica_id for replica_id, held in self.device.sandboxes.items() if held.files_id == files_id}
 
     async def processes(self, replica_id: str) -> Sequence[int]:
         return ()  # its process ids are made up

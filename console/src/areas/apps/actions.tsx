@@ -86,7 +86,7 @@ function DeleteDialog({ app, onClose }: DialogProps) {
       disabled={!plan.data || (volumes && typed !== target.name)}
       done={`Deleted ${target.name}`}
       onClose={onClose}
-      onConfirm={() => call("DeleteApp", { ...target, volumes }).then(() => navigate("/"))}
+      onConfirm={(eraseData) => call("DeleteApp", { ...target, volumes, eraseData }).then(() => navigate("/"))}
     >
       <p>Its source, variables and revisions are deleted too. Snapshots and buckets are kept.</p>
       <Async of={plan}>

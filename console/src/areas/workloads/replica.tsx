@@ -185,7 +185,9 @@ export function ReplicaPage({ namespace, id }: { namespace: string; id: string }
           danger
           done={`Stopping ${replica.id}`}
           onClose={() => setDeleting(false)}
-          onConfirm={() => call("DeleteReplica", { namespace, id: replica.id }).then(() => navigate(workloadHref))}
+          onConfirm={(eraseData) =>
+            call("DeleteReplica", { namespace, id: replica.id, eraseData }).then(() => navigate(workloadHref))
+          }
         >
           <p>It stops gracefully, and its workload starts a replacement. Only persistent volumes keep data.</p>
         </Confirm>

@@ -60,7 +60,7 @@ function DeleteDialog({ workload, onClose }: DialogProps) {
       danger
       done={`Deleting ${target.name}`}
       onClose={onClose}
-      onConfirm={() => call("DeleteWorkload", target).then(() => navigate("/workloads"))}
+      onConfirm={(eraseData) => call("DeleteWorkload", { ...target, eraseData }).then(() => navigate("/workloads"))}
     >
       <p>Its replicas stop, and their files and logs are erased. Persistent volumes and services are kept.</p>
     </Confirm>

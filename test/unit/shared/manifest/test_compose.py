@@ -322,7 +322,6 @@ def test_a_tmpfs_is_in_memory():
         ({"networks": {"default": {"ipv4_address": "10.5.0.2"}}}, "ipv4_address: the address leads to the service"),
         ({"network_mode": "host", "ports": ["80:80"]}, "services.web.ports: ignored: on the host's network"),
         ({"build": "."}, "services.web.build: ignored: nothing is built here"),
-        ({"deploy": {"placement": {"constraints": ["node.role == manager"]}}}, "[0]: ignored: nodes have no roles"),
     ],
 )
 def test_a_harmless_difference_is_a_warning(fields, wanted):
@@ -333,6 +332,8 @@ def test_a_harmless_difference_is_a_warning(fields, wanted):
     ("fields", "wanted"),
     [
         ({"image": None}, "services.web: the service has no image and no build"),
+        ({"deploy": {"placement": {"constraints": ["node.role == manager"]}}}, "not supported: nodes have no roles"),
+        ({"volumes": ["/mnt:/mnt:rslave"]}, "services.web.volumes[0]: propagation is not supported"),
         ({"image": "web:${TAG}"}, "services.web.image: the variable TAG has no value: no environment is read here"),
         ({"env_file": "/etc/passwd"}, "services.web.env_file: this needs a local file, and no files are read here"),
         ({"volumes": ["./a:/a"]}, "services.web.volumes[0]: this needs a local file"),
@@ -423,3 +424,10 @@ def test_the_limits_of_a_static_address_are_named(own, other, problem, warning):
     assert bool(parsed.problems) == bool(problem)
     assert problem in texts(parsed.problems)
     assert warning in texts(parsed.warnings)
+
+
+def test_a_tmpfs_volume_that_two_services_would_share_is_refused():
+    user, memory = {"image": "a", "volumes": ["v:/v"]}, {"v": {"driver_opts": {"type": "tmpfs", "device": "tmpfs"}}}
+    accepted({"services": {"a": user}, "volumes": memory})
+    for services in ({"a": user, "b": dict(user)}, {"a": user | {"scale": 2}}):
+        assert "a tmpfs belongs to one container" in texts(read({"services": services, "volumes": memory}).problems)

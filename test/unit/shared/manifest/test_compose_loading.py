@@ -344,10 +344,12 @@ def test_a_reader_sees_what_another_service_writes_even_in_another_profile(home)
     assert own.projected is not None
 
 
-def test_a_writable_database_file_is_in_a_volume(home):
-    _, _, (database, settings) = binds(home, {"app.sqlite": "x", "app.ini": "y"}, "./app.sqlite:/a", "./app.ini:/b")
+def test_a_writable_file_is_in_a_volume(home):
+    files = {"app.sqlite": "x", "app.ini": "y", "read.ini": "z"}
+    _, _, (database, settings, read_only) = binds(home, files, "./app.sqlite:/a", "./app.ini:/b", "./read.ini:/c:ro")
     assert database.persistent.copy_from
-    assert settings.projected is not None
+    assert settings.persistent.copy_from
+    assert read_only.projected is not None
 
 
 def test_a_missing_secret_makes_its_users_wait(home):

@@ -40,6 +40,9 @@ class Tasks:
     async def delete_task(self, _: str) -> None:
         self.task = None
 
+    async def layer(self, snapshotter: str, key: str) -> None:
+        """The container has no writable layer."""
+
 
 class Device:
     def __init__(self, status: int, **fields: int) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from cloudless.agent.channels.stats import is_unwritten
+from cloudless.agent.runtime.written_files import is_unwritten
 from cloudless.agent.runtime_api import ReplicaVolume
 from cloudless.api.v1 import session_pb2
 from cloudless.config import CoordinatorConfig
@@ -20,6 +20,7 @@ from cloudless.coordinator.rpc.services.usage import NodeAnswer
 from cloudless.coordinator.storage.repair.records import HolderHealth, StorageHealth
 from cloudless.coordinator.storage.repair.state import RecordStorageHealth
 from cloudless.coordinator.volumes.core import at_stake
+from cloudless.coordinator.workloads.core.replica_deletion import deletion_plan
 from cloudless.core import spec as s
 from cloudless.core.model import ContainerStatus, NodeState, Replica, RolloutAction, Taint
 from cloudless.core.replacing import replace
@@ -39,6 +40,7 @@ class Running(VolumeFabric):
     def __init__(self, metadata: s.Metadata, usage: dict[str, Any] | None, spec: s.WorkloadSpec | None = None) -> None:
         super().__init__("a")
         self.answer, self.asked = usage, 0
+        self.has_directories = False  # as its node reports with each status
         for version in (service(replicas=1, image="db:0"), spec or service(replicas=1, image="db:1")):
             self.apply(c.PutWorkload(metadata, version))
             self.settle()
@@ -47,7 +49,7 @@ class Running(VolumeFabric):
         report = super()._report(replica)
         if report is None:
             return None
-        containers = (ContainerStatus("main", "running"),)
+        containers = (ContainerStatus("main", "running", has_image_volumes=self.has_directories),)
         return replace(report, status=replace(report.status, containers=containers, runtime="containerd"))
 
     async def stakes(self, command: c.Command) -> list[at_stake.Stake]:
@@ -116,11 +118,35 @@ async def test_a_label_or_a_taint_that_evicts_nothing_is_not_refused() -> None:
     assert await Running(NATIVE, WRITTEN).refusal(c.UpdateNode("a", set_labels={"x": "y"}, set_taints=(taint,))) == ""
 
 
-async def test_a_silent_node_holds_up_only_compose_services_whose_image_volumes_are_not_kept() -> None:
-    restart, kept = ERASING["restart"], image_volumes.with_keeping(service(replicas=1), keep=True)
-    assert "which node a did not report" in await Running(COMPOSE, None).refusal(restart)
-    assert await Running(COMPOSE, None, kept).refusal(restart) == ""
-    assert await Running(NATIVE, None).refusal(restart) == ""
+@pytest.mark.parametrize("metadata", [NATIVE, COMPOSE])
+async def test_a_silent_node_holds_up_only_services_whose_image_volumes_are_not_kept(metadata: s.Metadata) -> None:
+    restart, fabric = ERASING["restart"], Running(metadata, None)
+    assert await fabric.refusal(restart) == ""
+    fabric.has_directories = True
+    fabric.apply(restart)
+    fabric.settle()
+    assert "which node a did not report" in await fabric.refusal(restart)
+
+
+async def test_an_earlier_agent_is_asked_unless_it_keeps_the_image_volumes() -> None:
+    kept = image_volumes.with_keeping(service(replicas=1), keep=True)
+    for spec, is_refused in ((None, True), (kept, False)):
+        fabric = Running(COMPOSE, None, spec)
+        fabric.apply(c.ReportNode("a", NodeState.READY, "connected", replace(lender(), spec_schema=19)))
+        assert ("which node a did not report" in await fabric.refusal(ERASING["restart"])) is is_refused
+
+
+async def test_a_deletion_is_refused_like_any_other_change() -> None:
+    fabric = Running(NATIVE, WRITTEN)
+    fabric.has_directories = True
+    fabric.apply(ERASING["restart"])
+    fabric.settle()
+    (replica,) = fabric.replicas("db")
+    for deletion in (c.DeleteWorkload(NAMESPACE, "db"), deletion_plan(fabric.state, replica)):
+        fabric.answer = WRITTEN
+        assert f"/data of replica {replica.id}" in await fabric.refusal(deletion)
+        fabric.answer = UNWRITTEN
+        assert await fabric.refusal(deletion) == ""
 
 
 async def test_an_ephemeral_volume_is_protected_only_as_an_anonymous_volume_of_compose() -> None:

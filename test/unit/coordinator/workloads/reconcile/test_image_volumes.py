@@ -6,13 +6,16 @@ from unittest import mock
 
 import pytest
 
-from cloudless.agent.runtime.containerd.volumes.image_volumes import with_kept
+from cloudless.agent.runtime.containerd.volumes.image_volumes import request_lasting, with_kept
 from cloudless.agent.runtime_api import VolumesRequested
 from cloudless.api.v1 import control_pb2
 from cloudless.api.v1.convert import fill
+from cloudless.coordinator.apps.updates.revision_snapshots import SKIP
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.rpc.services.workload.workloads import puts_of
+from cloudless.coordinator.volumes.persistent.state import PutVolume
+from cloudless.coordinator.workloads.core.assignments import assignments_for
 from cloudless.core.model import ContainerStatus, Replica, ReplicaPhase, ReplicaStatus, RolloutAction
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container
@@ -42,10 +45,22 @@ class Nodes(VolumeFabric):
     def _container(self, replica: Replica) -> Container:
         spec = self.state.spec_of(replica)
         assert spec is not None
-        return with_kept({"Volumes": dict.fromkeys(IMAGES[spec.containers[0].image])}, spec, spec.containers[0])
+        config = {"Volumes": dict.fromkeys(IMAGES[spec.containers[0].image])}
+        container = with_kept(config, spec, spec.containers[0])
+        (assigned,) = (each for each in assignments_for(self.state, replica.node_id) if each.replica_id == replica.id)
+        if assigned.requests_volumes:
+            request_lasting(config, container)
+        return container
 
     def up(self, image: str, more: str = "") -> str:
         text = f"{{name: app, services: {{store: {{image: {image}, restart: always, {more}}}}}}}"
+        return self._put(text)
+
+    def native(self, image: str) -> str:
+        spec = f"{{containers: [{{name: main, image: {image}}}]}}"
+        return self._put(f"{{apiVersion: cloudless.dev/v1, kind: Workload, metadata: {{name: store}}, spec: {spec}}}")
+
+    def _put(self, text: str) -> str:
         (manifest,) = parse([Source("compose.yaml", text)], namespace=NAMESPACE).manifests
         request = control_pb2.ApplyWorkloadsRequest()
         asked = request.workloads.add()
@@ -58,6 +73,10 @@ class Nodes(VolumeFabric):
         assert result.accepted, result
         self.settle()
         return result.changed
+
+    def waive_snapshots(self) -> None:
+        for volume in map(self.volume, self.volume_names()):
+            self.do(PutVolume(replace(volume.metadata, annotations={SKIP: "false"}), volume.spec))
 
     def mounted(self) -> list[dict[str, str]]:
         """For each ready replica, the uid of the volume at each path."""
@@ -92,15 +111,17 @@ def test_each_replica_keeps_its_volume_across_update_restart_undo_and_deletion(r
     assert fabric.mounted() == first
 
 
-@pytest.mark.parametrize(("image", "snapshots"), [("one", 0), ("one-b", 1)])
-def test_another_image_gets_the_volume_of_a_deleted_service_only_after_a_snapshot(image: str, snapshots: int) -> None:
-    fabric = Nodes("a")
-    for each in ("one", image):
-        fabric.up(each)
-        warning = fabric.state.workloads[NAMESPACE, "store"].history[-1].warning
-        assert fabric.mounted()[0]["/data"]
-        fabric.do(c.DeleteWorkload(NAMESPACE, "store"))
-    assert warning.count("cannot take snapshots") == snapshots  # these nodes take none
+@pytest.mark.parametrize(("image", "starts"), [("one", True), ("one-b", False)])
+def test_another_image_gets_the_volume_of_a_deleted_service_only_after_a_snapshot(image: str, starts: bool) -> None:
+    fabric = Nodes("a")  # it takes no snapshots
+    fabric.up("one")
+    first = fabric.mounted()
+    fabric.do(c.DeleteWorkload(NAMESPACE, "store"))
+    fabric.up(image)
+    preparation = fabric.state.workloads[NAMESPACE, "store"].preparation
+    assert (fabric.mounted(), preparation and preparation.reason) == (
+        (first, None) if starts else ([], "SnapshotFailed")
+    )
 
 
 def test_an_image_without_volumes_takes_no_disk() -> None:
@@ -113,8 +134,10 @@ def test_a_later_image_gets_the_volumes_that_it_declares_and_undo_finds_the_othe
     fabric = Nodes("a")
     fabric.up("one")
     (first,) = fabric.mounted()
+    fabric.waive_snapshots()
     fabric.up("other")
     (second,) = fabric.mounted()
+    fabric.waive_snapshots()
     assert (list(first), list(second)) == (["/data"], ["/logs"])
     fabric.do(UNDO)
     assert fabric.mounted() == [first]
@@ -172,3 +195,12 @@ def test_a_peer_on_an_older_agent_is_not_stopped_for_it() -> None:
     fabric.join("old", info=replace(lender(), spec_schema=16))
     fabric.up("one")
     assert (fabric.mounted(), fabric.volume_names()) == ([{}], [])
+
+
+def test_a_service_that_is_not_from_compose_keeps_the_volume_of_its_image() -> None:
+    fabric = Nodes("a")
+    assert fabric.native("one") == "created"
+    first = fabric.mounted()
+    assert (list(first[0]), fabric.native("one")) == (["/data"], "unchanged")
+    fabric.do(c.RestartWorkload(NAMESPACE, "store"))
+    assert fabric.mounted() == first

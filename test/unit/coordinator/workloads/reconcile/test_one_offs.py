@@ -1,6 +1,9 @@
 """The job of a `compose run`, as the coordinator treats it."""
 
 from cloudless.coordinator.core import commands as c
+from cloudless.coordinator.workloads.core.assignments import assignments_for
+from cloudless.core.containers import attached_runs
+from cloudless.core.replacing import replace
 from cloudless.core.rules import defaults
 from cloudless.core.rules.validation import validate_spec
 from cloudless.core.spec import Metadata
@@ -14,7 +17,7 @@ def test_it_runs_while_its_lease_is_extended_and_then_leaves_nothing():
     fabric = Fabric()
     fabric.join("a")
     metadata = one_off.metadata_of(Metadata("w" * 63, NAMESPACE), app="shop", suffix="abc123")
-    waiting = one_off.waiting(one_off.spec_of(service(), NOTHING, keep=False))
+    waiting = attached_runs.attached(one_off.spec_of(service(), NOTHING, keep=False))
     seen = set()
     for elapsed_ms in range(0, 5 * one_off.LEASE_MS, 30_000):
         _, spec = defaults.apply(metadata, one_off.with_lease(waiting, elapsed_ms))
@@ -27,3 +30,19 @@ def test_it_runs_while_its_lease_is_extended_and_then_leaves_nothing():
     for _ in range(5):
         fabric.advance(30_000)
     assert (dict(fabric.state.workloads), dict(fabric.state.replicas)) == ({}, {})
+
+
+def test_the_stored_job_has_the_command_and_only_its_node_gets_one_that_waits():
+    fabric = Fabric()
+    fabric.join("a")
+    metadata = one_off.metadata_of(Metadata("db", NAMESPACE), app="shop", suffix="abc123")
+    asked = one_off.spec_of(service(), replace(NOTHING, program=("postgres",)), keep=False)
+    _, spec = defaults.apply(metadata, attached_runs.attached(asked))
+    assert fabric.apply(c.PutWorkload(metadata, spec)).result.accepted
+    fabric.settle()
+    stored = fabric.state.workloads[NAMESPACE, metadata.name].spec.containers[0]
+    (assigned,) = assignments_for(fabric.state, "a")[0].spec.containers
+    assert ((*stored.command, *stored.args), (*assigned.command, *assigned.args)) == (
+        ("postgres",),
+        ("/bin/sh", "-c", "read never"),
+    )
