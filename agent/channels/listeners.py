@@ -8,8 +8,8 @@ from ipaddress import IPv6Address, ip_address
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.runtime import process_trees
 from cloudless.errors import FailedPrecondition
+from cloudless.host import process_trees
 from cloudless.resources.ingress.backend_checks import ReplicaListeners
 
 _LISTEN: Final = "0A"

@@ -5,9 +5,9 @@ import contextlib
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from cloudless.agent.runtime import process_trees
 from cloudless.agent.runtime_api import Runtime
 from cloudless.api.v1 import session_pb2 as pb
+from cloudless.host import process_trees
 from cloudless.observe.replica_text import ReplicaMask
 
 _PROCESSES_MAX: Final = 1000  # of one container

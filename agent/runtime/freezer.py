@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.runtime import process_trees
 from cloudless.errors import Unavailable
+from cloudless.host import process_trees
 
 _MOUNT: Final = Path("/sys/fs/cgroup")
 _WORDS: Final = {"freezer.state": ("THAWED", "FROZEN"), "cgroup.freeze": ("0", "1")}

@@ -11,10 +11,10 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.runtime import process_trees
 from cloudless.agent.runtime.parent_cgroup import OOM_SCORE_ADJ_MAX, OOM_SCORE_ADJ_MIN
 from cloudless.agent.runtime_api import Runtime
 from cloudless.errors import CloudlessError
+from cloudless.host import process_trees
 
 _DIVISOR: Final = 100
 

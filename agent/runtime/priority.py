@@ -11,8 +11,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.runtime import process_trees
-from cloudless.host import linux
+from cloudless.host import linux, process_trees
 
 _NICEST: Final = 19
 _IO_IDLE: Final = 3 << 13  # IOPRIO_CLASS_IDLE

@@ -15,7 +15,7 @@ from typing import Final
 import structlog
 
 from cloudless.agent.core import duty_cycle
-from cloudless.agent.runtime import priority, process_trees
+from cloudless.agent.runtime import priority
 from cloudless.agent.runtime.parent_cgroup import ParentCgroup
 from cloudless.agent.runtime.process.processes import Process
 from cloudless.agent.runtime.process.records import start_time, stat_fields
@@ -24,6 +24,7 @@ from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.aio.waiting import wait_for_event
 from cloudless.core.spec import all_containers
 from cloudless.errors import CloudlessError
+from cloudless.host import process_trees
 
 log = structlog.get_logger(__name__)
 

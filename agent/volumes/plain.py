@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.runtime import process_trees
+from cloudless.host import process_trees
 
 MARKER: Final = "plain"  # beside `mount`; any other volume's unmounted `mount` must never pass for its files
 _PAUSED: Final = "paused"  # lists the processes that a guard has stopped

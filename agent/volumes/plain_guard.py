@@ -16,9 +16,8 @@ import time
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.runtime import process_trees
 from cloudless.agent.volumes import plain
-from cloudless.host import linux
+from cloudless.host import linux, process_trees
 
 _POLL_S: Final = 0.002
 _STOPPING_S_MAX: Final = 30.0  # a process first finishes its system call

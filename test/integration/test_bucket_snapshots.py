@@ -10,10 +10,10 @@ import signal
 
 import pytest
 
-from cloudless.agent.runtime import process_trees
 from cloudless.core.storage.bucket_access import GATEWAY_LABEL
 from cloudless.ctl.commands.backup import bucket_restore
 from cloudless.errors import Unavailable
+from cloudless.host import process_trees
 from cloudless.testing.fixtures.seaweedfs import SECRET, external_s3
 from cloudless.testing.storage.storage_fabric import storage_fabric
 

@@ -11,11 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.runtime import priority, process_trees
+from cloudless.agent.runtime import priority
 from cloudless.agent.runtime.process.records import stat_fields
 from cloudless.dev.fabric import AgentPlan
 from cloudless.dev.image import build_image
 from cloudless.dev.processes import with_arguments
+from cloudless.host import process_trees
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.rootless import rootless_node
 from cloudless.testing.waiting import until

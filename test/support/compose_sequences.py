@@ -185,13 +185,14 @@ class Project:
 
     def _when_running(self, is_expected: Callable[[str], bool]) -> str:
         """Waits for a run of the main process, and returns its id."""
-        return until(
+        run: str = until(
             lambda: self._shell("cat /dev/shm/run"),
             lambda run: bool(run) and is_expected(run),
             what="the service",
             timeout_s=_TIMEOUT_S,
             retry=(subprocess.CalledProcessError,),
         )
+        return run
 
     def _shell(self, script: str) -> str:
         return self._side.compose(self._file, "exec", "-T", "--interactive=false", SERVICE, "sh", "-c", script)

@@ -25,7 +25,7 @@ from cloudless.agent.images.registries.credentials import AskSecrets
 from cloudless.agent.network.addresses import ServerFor
 from cloudless.agent.network.isolation import Isolation
 from cloudless.agent.network.subnets import Subnets
-from cloudless.agent.runtime import freezer, process_trees, step_variables
+from cloudless.agent.runtime import freezer, step_variables
 from cloudless.agent.runtime.containerd import files, host, labels, stats
 from cloudless.agent.runtime.containerd.api import (
     containers_pb2,
@@ -83,7 +83,7 @@ from cloudless.errors import (
     NotFound,
     Unavailable,
 )
-from cloudless.host import traffic
+from cloudless.host import process_trees, traffic
 from cloudless.observe import tracing
 
 log = structlog.get_logger(__name__)

@@ -17,7 +17,7 @@ import structlog
 from opentelemetry import trace
 
 from cloudless import __version__
-from cloudless.agent.runtime import environment, freezer, ids, process_trees, sources
+from cloudless.agent.runtime import environment, freezer, ids, sources
 from cloudless.agent.runtime.disk_use import measure
 from cloudless.agent.runtime.process import (
     confine,
@@ -57,6 +57,7 @@ from cloudless.core.containers.downward import NodeFacts
 from cloudless.core.model import Feature, RuntimeInfo
 from cloudless.core.spec import Container, EnvVar, all_containers
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
+from cloudless.host import process_trees
 from cloudless.observe import tracing
 
 if TYPE_CHECKING:

@@ -15,7 +15,6 @@ from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from cloudless.agent.runtime import process_trees
 from cloudless.agent.runtime_api import Runtime, Sandbox
 from cloudless.agent.steps.artifacts import blocking
 from cloudless.agent.steps.batches.directory import is_agents
@@ -23,6 +22,7 @@ from cloudless.agent.steps.batches.feeder import Task
 from cloudless.agent.steps.batches.script import TMP, name_of
 from cloudless.agent.steps.shared_files import entered
 from cloudless.errors import CloudlessError
+from cloudless.host import process_trees
 from cloudless.host.files import opened
 
 _DEPTH_MAX: Final = 200  # each level takes a descriptor and a frame

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pathlib import PurePosixPath
+import posixpath
 from typing import Final
 
 _TEMPORARY: Final = ("/tmp", "/run", "/var/tmp", "/var/run", "/var/lock", "/var/cache")  # noqa: S108
@@ -10,5 +10,5 @@ _TEMPORARY: Final = ("/tmp", "/run", "/var/tmp", "/var/run", "/var/lock", "/var/
 
 def is_temporary(path: str) -> bool:
     """Returns whether the absolute path is in a directory for temporary files or caches."""
-    pure = PurePosixPath(path)
-    return "__pycache__" in pure.parts or any(map(pure.is_relative_to, _TEMPORARY))
+    within = posixpath.normpath(path) + "/"
+    return "/__pycache__/" in within or any(within.startswith(f"{directory}/") for directory in _TEMPORARY)

@@ -15,7 +15,8 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     admin, node, loop = "user/admin", "node/a", "system/reconciler"
 
     def placed(replica_id: str) -> c.ApplyPlan:
-        return c.ApplyPlan("shop", "notes", 10**6, replicas=(c.PlannedReplica(replica_id, 1, m.PlacementDecision("a")),))
+        replica = c.PlannedReplica(replica_id, 1, m.PlacementDecision("a"))
+        return c.ApplyPlan("shop", "notes", 10**6, replicas=(replica,))
 
     def report(replica_id: str, phase: m.ReplicaPhase, *, gone: bool = False) -> c.ReportReplicas:
         main = m.ContainerStatus("main", "exited", started_at_ms=1, wrote_files=True, has_image_volumes=True)

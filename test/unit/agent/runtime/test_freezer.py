@@ -9,8 +9,9 @@ import subprocess
 
 import pytest
 
-from cloudless.agent.runtime import freezer, process_trees
+from cloudless.agent.runtime import freezer
 from cloudless.agent.runtime.process.records import stat_fields
+from cloudless.host import process_trees
 from cloudless.testing.missing import require_program
 from cloudless.testing.waiting import until
 
