@@ -41,9 +41,9 @@ def _judged(change: Change, finding: Finding) -> Finding:
     intent, had_route = change.intent, change.before.get((finding.kind, finding.namespace, finding.name)) is not None
     if intent.accepts_loss or intent.is_rollback or not had_route or finding.message.endswith(_NO_REPLICAS):
         return finding
-    return replace(
-        finding, level=Level.REFUSAL.value, message=finding.message.replace(" gets no ", " would get no ", 1)
-    )
+    message = finding.message.replace(" gets no ", " would get no ", 1)
+    remedy = f"{finding.remedy}; to deploy first and mend the route afterwards, add --erase-data"
+    return replace(finding, level=Level.REFUSAL.value, message=message, remedy=remedy)
 
 
 def _stays_reachable(change: Change, key: Key) -> bool:

@@ -136,6 +136,7 @@ class Intent:
     restarted: Collection[Key] = ()  # workloads that keep their spec and get new replicas, as in an update of images
     before: Stored | None = None  # the state before all its writes, if it has several
     last_revision: Callable[[], Stored] = lambda: Indexed(())  # the workloads that the app had in its files
+    is_asleep: Callable[[Key], bool] = lambda _: False  # of a workload
     # Whether both paths exist on the user's machine, and differ. None: the caller is not on that machine.
     are_two_directories: Callable[[str, str], bool] | None = None
 

@@ -13,7 +13,6 @@ from cloudless.changes.properties import Breach, broken
 from cloudless.core.containers import references
 from cloudless.core.rules.file import path_parts
 from cloudless.core.rules.image import references_of
-from cloudless.core.sleep import SLEEP_AFTER
 from cloudless.core.spec import (
     ConfigMapKeyReference,
     ConfigMapVolume,
@@ -91,9 +90,9 @@ def findings(change: Change) -> Iterator[Finding]:
     around = [*(new.key for new in change.puts("Workload")), *_reduced(change)]
     for finding in broken(change, partial(_can_start, change), around):
         key = finding.kind, finding.namespace, finding.name
-        if key not in change.written and _may_sleep(change.before, key) and not change.intent.accepts_loss:
-            message = finding.message.replace("cannot start a new replica", "could not wake", 1)
-            remedy = "first remove the reference or the workload; to change a value, write it without deleting it"
+        if key not in change.written and change.intent.is_asleep(key):
+            message = finding.message.replace("cannot start a new replica", "is asleep, and could not wake", 1)
+            remedy = f"first run `cloudlessctl -n {key[1]} wake {key[2]}`; it then stays awake while that is missing"
             finding = replace(finding, level=Level.REFUSAL.value, message=message, remedy=remedy)
         yield replace(finding, breaks_property=False)
     for old, new in change.replaced("Secret"):
@@ -104,13 +103,6 @@ def findings(change: Change) -> Iterator[Finding]:
             yield workload.finding(Reason.DEPENDENCY_MISSING, message, _REMEDIES[lack.cause], Level.REFUSAL)
     if change.intent.from_files and change.intent.app is None:
         yield from _ahead_of_images(change)
-
-
-def _may_sleep(state: Stored, key: Key) -> bool:
-    """Returns whether a workload goes to sleep, and so needs all of its configuration for each wake-up."""
-    workload, scalers = state.get(key), state.linked("Autoscaler", key[1], ("Workload", key[2]))
-    is_marked = workload is not None and SLEEP_AFTER in workload.metadata.annotations
-    return is_marked or any(scaler.spec.sleep_after_ms for scaler in scalers)
 
 
 def _ahead_of_images(change: Change) -> Iterator[Finding]:

@@ -13,6 +13,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.changes import StoredState, effect_of, put_by
 from cloudless.coordinator.rpc.call import Call
 from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.workloads.core.waking import is_asleep
 from cloudless.identity.channel import FINDINGS_TRAILER
 
 _TRAILER_BYTES_MAX: Final = 4000  # gRPC drops a connection whose trailers pass 8 KiB, and these are sent as base64
@@ -38,7 +39,7 @@ def review(call: Call, store: Store[State], command: Command) -> None:
             return
         if stored is not None and planner.is_trivial(stored.metadata, stored.spec, command.metadata, command.spec):
             return
-    intent = intent_of(call.request)
+    intent = replace(intent_of(call.request), is_asleep=lambda key: is_asleep(state.workloads[key[1:]]))
     if (put := put_by(command)) is not None:
         change = Change(StoredState(state), {put.key: put}, intent)
     elif written := effect_of(command, state, index=store.snapshot.index + 1, now_ms=store.now_ms()):

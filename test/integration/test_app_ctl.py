@@ -207,34 +207,35 @@ async def test_update_settings_change_one_at_a_time_and_an_unchecked_image_is_no
     assert "web:1: no ready node" in await fabric.ctl("describe", "app", "shop")
 
 
-async def updating(fabric, tmp_path, phase):
+async def updating(fabric, tmp_path, phase, **fields):
     """Stores an update of a Compose project, whose replica finds no node. Returns the words for `compose`."""
     (tmp_path / "compose.yaml").write_text("{name: shop, services: {web: {image: 'web:1'}}}")
     compose = ("compose", "-f", tmp_path / "compose.yaml")
     await fabric.ctl(*compose, "up", "-d", "--wait-timeout", "1", code=6)
     store, watched = fabric.running.store, (AppUpdateWorkload("shop-web", "Running"),)
-    update = AppUpdate(1, store.snapshot.index, phase, revision=1, workloads=watched, phase_since_ms=store.now_ms())
+    update = AppUpdate(1, store.snapshot.index, phase, workloads=watched, phase_since_ms=store.now_ms(), **fields)
     await store.propose(AdvanceAppUpdate("default", "shop", 2**40, AppUpdateState((update,))), actor="test")
     return compose
 
 
-async def test_compose_down_is_refused_during_an_update_before_it_stops_anything(fabric, tmp_path):
-    compose = await updating(fabric, tmp_path, AppUpdatePhase.VERIFYING)
-    assert "cannot be changed now: update 1 runs the new images" in await fabric.ctl(*compose, "down", code=1)
+async def test_compose_down_is_refused_during_a_restore_before_it_stops_anything(fabric, tmp_path):
+    compose = await updating(fabric, tmp_path, AppUpdatePhase.RECOVERING, undoes_revision=1)
+    assert "cannot be changed now: update 1 runs the old version" in await fabric.ctl(*compose, "down", code=1)
     assert not fabric.workloads["shop-web"].stopped_by
 
 
 async def test_the_dry_run_of_an_undo_succeeds_and_changes_nothing(fabric, tmp_path):
-    await updating(fabric, tmp_path, AppUpdatePhase.SUCCEEDED)
+    compose = await updating(fabric, tmp_path, AppUpdatePhase.SUCCEEDED)
+    (tmp_path / "compose.yaml").write_text("{name: shop, services: {web: {image: 'web:2'}}}")
+    await fabric.ctl(*compose, "up", "-d", "--wait-timeout", "1", code=6)
     for flags in ((), ("--yes",)):
         said = await fabric.ctl("app", "rollback", "shop", "--restore-data", "--dry-run", *flags)
-        assert ("would return to before update 1" in said, "--yes" in said) == (True, False)
+        assert ("would return to before revision 2" in said, "--yes" in said) == (True, False)
     assert "update 2" not in await fabric.ctl("describe", "app", "shop")
 
 
 async def test_the_wait_for_an_update_outlasts_an_outage_of_the_coordinators(fabric, tmp_path, monkeypatch):
-    await updating(fabric, tmp_path, AppUpdatePhase.VERIFYING)
-    await fabric.ctl("app", "update", "shop", "--cancel", "--no-wait")  # the second one ends its rollback too
+    await updating(fabric, tmp_path, AppUpdatePhase.RECOVERING, undoes_revision=1)
     get, outages = type(STUB).get, [Unavailable("no coordinator answers")] * 2
 
     def unreliable(*arguments):

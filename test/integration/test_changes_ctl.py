@@ -15,6 +15,7 @@ from cloudless.changes.finding import NEEDS_APPROVAL
 from cloudless.changes.ways import ways_of
 from cloudless.client import AsyncClient, ChangeWarning, Client
 from cloudless.coordinator.core.commands import ReportNode
+from cloudless.coordinator.fsm.apply.imports import RecordImport
 from cloudless.coordinator.fsm.changes import StoredState
 from cloudless.core.model import NodeState, Role
 from cloudless.core.replacing import replace
@@ -101,6 +102,8 @@ LOCAL_PORT = edit(COMPOSE, "    volumes:", "    ports: ['127.0.0.1:5432:5432']\n
 VARIABLE = "env: [{name: P, valueFrom: {secretKeyRef: {name: login, key: password}}}], "
 WITH_SECRET = edit(MANIFESTS, "volumeMounts:", VARIABLE + "volumeMounts:")
 WITH_SECRET += "---\napiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstringData: {password: x}\n"
+DESTINATION = "{endpoint: 'https://s3.example.com', bucket: copies, secret: copies}"
+OFF_SITE = MANIFESTS.replace("spec: {}", f"spec: {{snapshots: {{destination: {DESTINATION}}}}}", 1)
 RISKS = {
     "another image": Risk(edit(COMPOSE, "db:1", "db:2"), edit(MANIFESTS, "db:1", "db:2")),
     "a volume at another path": Risk(edit(COMPOSE, "/data", "/rows"), edit(MANIFESTS, "/data", "/rows")),
@@ -110,12 +113,14 @@ RISKS = {
         "DataDetached",
         "workload/shop-db no longer mounts volume/shop-data, which has the data of /data and is kept: /data gets "
         "volume/shop-rows instead",
+        is_refused=True,
     ),
     "a volume above its path": Risk(
         edit(COMPOSE, ":/data'", ":/var'"),
         edit(MANIFESTS, "/data", "/var"),
         "DataDetached",
         "workload/shop-db mounts volume/shop-data at /var instead of /var/data, so its files are no longer",
+        is_refused=True,
         first={"compose": edit(COMPOSE, ":/data'", ":/var/data'"), "manifests": edit(MANIFESTS, "/data", "/var/data")},
     ),
     "a subpath of the same volume": Risk(
@@ -123,6 +128,7 @@ RISKS = {
         edit(MANIFESTS, "mountPath: /data", "mountPath: /data, subPath: pg"),
         "DataDetached",
         "workload/shop-db mounts volume/shop-data:/pg at /data instead of volume/shop-data",
+        is_refused=True,
     ),
     "update settings that leave the files": Risk(
         COMPOSE,
@@ -150,6 +156,14 @@ RISKS = {
         edit(MANIFESTS, "standby: {}", ""),
         "ProtectionReduced",
         "volume/shop-logs loses protection: its standby is deleted",
+    ),
+    "a removed off-site destination": Risk(
+        None,
+        MANIFESTS,
+        "ProtectionReduced",
+        "volume/shop-data loses protection: its snapshots are no longer stored off-site",
+        is_refused=True,
+        first={"manifests": OFF_SITE},
     ),
     "a schedule that was set by hand": Risk(
         edit(COMPOSE, "db:1", "db:2"),
@@ -542,7 +556,53 @@ async def test_only_a_project_like_the_vanished_one_is_told_to_take_its_name(use
     text = "services: {app: %s}\nvolumes: {data: {}}"
     await user.compose_up(text % "{image: 'wiki:1', volumes: ['data:/data']}")
     user.directory = Path(shutil.move(user.directory, user.directory.with_name("other")))
-    assert ("add `name: shop`" in (await user.compose_up(text % service)).text) == is_told
+    said = await user.compose_up(text % service)
+    assert ("add `name: shop`" in said.text, said.is_applied) == (is_told, not is_told)
+    await user.fabric.ctl("compose", "-p", "other", "-f", str(user.file), "up", "-d")
+
+
+async def test_a_namesake_from_another_machine_changes_nothing_until_the_user_has_named_it(user):
+    text = "services: {app: {image: 'wiki:1', environment: [SITE=%s], volumes: ['data:/data']}}\nvolumes: {data: {}}"
+
+    def change_machine(name):
+        (user.directory.parent / name).mkdir(exist_ok=True)
+        user.directory = Path(shutil.move(user.directory, user.directory.parent / name / "shop"))
+
+    await user.compose_up(text % "ann")
+    change_machine("second")
+    before, said = user.stored(), await user.compose_up(text % "bob")
+    assert (said.is_applied, "add -p shop this once" in said.text, user.stored()) == (False, True, before)
+    await user.fabric.ctl("compose", "-p", "shop", "-f", str(user.file), "up", "-d")
+    said = await user.compose_up(text % "eve")
+    assert (said.is_applied, "last applied" in said.text) == (True, False)
+
+
+@pytest.mark.parametrize("architectures", [["amd64"], ["amd64", "arm64"]])
+async def test_a_rollback_does_not_run_a_later_import_of_its_tag(user, architectures):
+    async def import_version(number):
+        for at, arch in enumerate(architectures):
+            digest = f"sha256:{number}{at:063}"
+            command = RecordImport("docker.io/library/db:1", arch, digest, configs={digest: arch})
+            await user.c.store.propose(command, actor="test")
+
+    await import_version(1)
+    await user.compose_up(COMPOSE)
+    await import_version(2)
+    await user.compose_up(edit(COMPOSE, "    volumes:", "    command: [new]\n    volumes:"))
+    said = await user.cli("app", "rollback", "shop", "--no-wait")
+    (workload,) = user.stored()[0].values()
+    if architectures[1:]:
+        assert (said.is_applied, "was imported again since revision 1" in said.text) == (False, True)
+    else:
+        assert workload.containers[0].image == f"db@sha256:1{0:063}"
+
+
+async def test_the_secret_of_off_site_snapshots_is_not_deleted(user):
+    await user.fabric.ctl(
+        "apply", "-f", user.write("{apiVersion: v1, kind: Secret, metadata: {name: copies}, stringData: {a: b}}")
+    )
+    await user.apply(OFF_SITE)
+    assert "first remove it from volume/shop-data" in await user.fabric.ctl("delete", "secret", "copies", code=1)
 
 
 OPEN_PORT = edit(LOCAL_PORT, "127.0.0.1:", "")

@@ -127,3 +127,4 @@ async def test_an_idle_workload_stays_awake_while_a_secret_is_missing(shop, monk
     assert "stays awake: shop-web could not start again: secret token does not exist" in said
     await shop.create_secret()
     await eventually(lambda: is_asleep(record()), what="its sleep")
+    assert "is asleep, and could not wake" in await shop.fabric.ctl("delete", "secret", "token", code=1)

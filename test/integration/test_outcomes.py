@@ -87,13 +87,21 @@ async def test_commands_do_not_give_a_volume_a_second_writer(user, words, stdin)
         TWICE.replace("rows:/data", "rows:/data:ro"),
         SHOP + DB.replace("db:", "dump:").replace("volumes", "command: [pg_dump], volumes"),
         SHOP + DB.replace("db:", "files:").replace("postgres", "nginx"),
+        SHOP + DB.replace("db:", "files:").replace("postgres", "nginx").replace("volumes", "scale: 2, volumes"),
         SHOP + DB.replace("db:", "dump:").replace("volumes", "command: [sh, -c, 'pg_dump -U postgres'], volumes"),
         SHOP
         + "".join(
             f"  {name}: {{image: 'node:22', command: [node, {name}], volumes: ['rows:/app']}}\n" for name in "ab"
         ),
     ],
-    ids=["readers", "another command", "another image", "a client in a shell", "two scripts of one interpreter"],
+    ids=[
+        "readers",
+        "another command",
+        "another image",
+        "two web servers",
+        "a client in a shell",
+        "two scripts of one interpreter",
+    ],
 )
 async def test_readers_and_other_programs_may_share_a_volume(user, text):
     await user.compose_up(SHOP)
@@ -103,7 +111,8 @@ async def test_readers_and_other_programs_may_share_a_volume(user, text):
 
 async def test_several_writers_stay_and_are_a_problem_until_the_volume_allows_them(user):
     first = await user.compose_up(TWICE)
-    assert (first.is_applied, SHARED in first.text) == (True, True)
+    assert (first.is_applied, SHARED in first.text) == (False, True)
+    await user.fabric.ctl("compose", "-f", str(user.file), "up", "-d", "--erase-data")
     for text in (TWICE.replace("scale: 2", "scale: 3"), TWICE.replace("postgres:16", "pgvector:16")):
         said = await user.compose_up(text)
         assert (said.is_applied, SHARED in said.text) == (True, False)
@@ -198,7 +207,9 @@ async def test_up_with_wait_fails_while_a_domain_has_no_service_and_the_repair_w
     await user.compose_up(SITE)
     await add_domain(user)
     up = ("compose", "-f", user.write(BREAKING["another program in its place"]), "up", "--wait", "--remove-orphans")
-    done = await run(user, *up)
+    refused = await run(user, *up)
+    assert ("would get no answer" in refused.err, backend(user)) == (True, ("shop-web", "80", 1))
+    done = await run(user, *up, "--erase-data")
     assert (done.code, DEAD in done.err) == (1, True), done
     assert user.fabric.app.current.watched_routes == (user.hosts()["a.example"],)
     assert (await run(user, *up)).code == 1
@@ -291,7 +302,7 @@ async def test_the_remedy_for_a_local_directory_allows_its_writers(user):
 
 
 async def test_an_app_can_return_from_a_commit_to_its_several_writers(user):
-    await user.compose_up(TWICE)
+    await user.fabric.ctl("compose", "-f", user.write(TWICE), "up", "-d", "--erase-data")
     await user.fabric.follow()
     assert (await user.git(SHOP.replace(":16", ":17"))).is_applied
     await user.fabric.ctl("app", "rollback", "shop", "--no-wait")
@@ -315,7 +326,7 @@ async def test_a_domain_follows_a_renamed_service_with_mounts(user):
     await user.compose_up(text)
     await add_domain(user)
     await user.fabric.ctl(
-        "compose", "-f", user.write(text.replace("  web:", "  site:")), "up", "-d", "--remove-orphans"
+        "compose", "-f", user.write(text.replace("  web:", "  site:")), "up", "-d", "--remove-orphans", "--erase-data"
     )
     assert backend(user) == ("shop-site", "80", 1)
 

@@ -43,8 +43,15 @@ class AppMember(_message.Message):
     def __init__(self, kind: _Optional[str] = ..., name: _Optional[str] = ..., stored: _Optional[bool] = ...) -> None: ...
 
 class AppRevision(_message.Message):
-    __slots__ = ("number", "created_at_ms", "actor", "cause", "source_type", "origin", "content_secret", "members", "images", "commit", "content_digest", "outcome", "failure", "watched", "references", "unattended", "returns_to", "watched_routes", "returns", "found_absent")
+    __slots__ = ("number", "created_at_ms", "actor", "cause", "source_type", "origin", "content_secret", "members", "images", "commit", "content_digest", "outcome", "failure", "watched", "references", "unattended", "returns_to", "watched_routes", "returns", "found_absent", "imports")
     class ImagesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    class ImportsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
         VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -71,6 +78,7 @@ class AppRevision(_message.Message):
     WATCHED_ROUTES_FIELD_NUMBER: _ClassVar[int]
     RETURNS_FIELD_NUMBER: _ClassVar[int]
     FOUND_ABSENT_FIELD_NUMBER: _ClassVar[int]
+    IMPORTS_FIELD_NUMBER: _ClassVar[int]
     number: int
     created_at_ms: int
     actor: str
@@ -91,7 +99,8 @@ class AppRevision(_message.Message):
     watched_routes: _containers.RepeatedScalarFieldContainer[str]
     returns: bool
     found_absent: _containers.RepeatedCompositeFieldContainer[AppMember]
-    def __init__(self, number: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., actor: _Optional[str] = ..., cause: _Optional[str] = ..., source_type: _Optional[str] = ..., origin: _Optional[str] = ..., content_secret: _Optional[str] = ..., members: _Optional[_Iterable[_Union[AppMember, _Mapping]]] = ..., images: _Optional[_Mapping[str, str]] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., content_digest: _Optional[str] = ..., outcome: _Optional[str] = ..., failure: _Optional[str] = ..., watched: _Optional[_Iterable[str]] = ..., references: _Optional[_Iterable[str]] = ..., unattended: _Optional[bool] = ..., returns_to: _Optional[int] = ..., watched_routes: _Optional[_Iterable[str]] = ..., returns: _Optional[bool] = ..., found_absent: _Optional[_Iterable[_Union[AppMember, _Mapping]]] = ...) -> None: ...
+    imports: _containers.ScalarMap[str, str]
+    def __init__(self, number: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., actor: _Optional[str] = ..., cause: _Optional[str] = ..., source_type: _Optional[str] = ..., origin: _Optional[str] = ..., content_secret: _Optional[str] = ..., members: _Optional[_Iterable[_Union[AppMember, _Mapping]]] = ..., images: _Optional[_Mapping[str, str]] = ..., commit: _Optional[_Union[_app_git_pb2.AppCommit, _Mapping]] = ..., content_digest: _Optional[str] = ..., outcome: _Optional[str] = ..., failure: _Optional[str] = ..., watched: _Optional[_Iterable[str]] = ..., references: _Optional[_Iterable[str]] = ..., unattended: _Optional[bool] = ..., returns_to: _Optional[int] = ..., watched_routes: _Optional[_Iterable[str]] = ..., returns: _Optional[bool] = ..., found_absent: _Optional[_Iterable[_Union[AppMember, _Mapping]]] = ..., imports: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class AppStatus(_message.Message):
     __slots__ = ("phase", "message", "workloads", "ready_workloads", "orphans")

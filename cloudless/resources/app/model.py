@@ -66,6 +66,7 @@ class AppRevision:
     watched_routes: Annotated[tuple[str, ...], Since(19)] = ()
     returns: Annotated[bool, Since(20)] = False
     found_absent: Annotated[tuple[AppMember, ...], Since(20)] = ()
+    imports: Annotated[Mapping[str, str], Since(20)] = dataclasses.field(default_factory=dict)
 
     @property
     def may_return(self) -> bool:

@@ -16,7 +16,14 @@ from cloudless.coordinator.apps.core import audiences, leftovers, members
 from cloudless.coordinator.apps.core.history import SEQUENCE_SCHEMA, find_app, require_no_update
 from cloudless.coordinator.apps.core.images import agreed
 from cloudless.coordinator.apps.core.members import Members, Name
-from cloudless.coordinator.apps.definitions import contents, domain_targets, mounted_files, resources, variables
+from cloudless.coordinator.apps.definitions import (
+    contents,
+    domain_targets,
+    imports,
+    mounted_files,
+    resources,
+    variables,
+)
 from cloudless.coordinator.apps.definitions.images import with_digests
 from cloudless.coordinator.apps.definitions.preflight import check_starts
 from cloudless.coordinator.apps.definitions.resources import request_of, shown
@@ -423,7 +430,8 @@ class Applying:
             *trial.first_starts(stage.before, stage.state, app, deployed),
         ):
             await stage.backend.write(command)
-        may_return = versions.schema_of_all(stage.state) >= SEQUENCE_SCHEMA and self._earlier is None
+        knows_schema = versions.schema_of_all(stage.state) >= SEQUENCE_SCHEMA
+        may_return = knows_schema and self._earlier is None
         if may_return and volumes.protected_volumes(stage.state, app):
             for command in trial.edited_commands(stage.before, deployed):
                 await stage.backend.write(command)
@@ -437,6 +445,8 @@ class Applying:
             returns_to=self._earlier.number if self._earlier else 0,
             found_absent=tuple(absent) if may_return else (),
         )
+        if knows_schema:
+            revision = replace(revision, imports=imports.in_use(stage.before, deployed, app.current))
         suspects = revision.watched_routes if app.current.outcome == VERIFYING else ()
         names = routes.watched(stage.before, app.metadata.namespace, stage.change.written, suspects)
         revision = replace(revision, watched_routes=names)

@@ -12,7 +12,7 @@ from cloudless.changes import planner
 from cloudless.changes.finding import Finding, Level, Reason
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import history, leftovers, members
-from cloudless.coordinator.apps.definitions import contents, logins, resources
+from cloudless.coordinator.apps.definitions import contents, imports, logins, resources
 from cloudless.coordinator.apps.definitions.applying import Applying, Outcome
 from cloudless.coordinator.apps.definitions.keeping_closed import keep_closed
 from cloudless.coordinator.apps.updates import starting
@@ -68,6 +68,7 @@ async def return_to(
     has asked for it."""
     envelope = Envelope.of(stage.backend.keyring)
     content = contents.opened(stage.state, envelope, app, earlier)
+    imports.pin(stage.state, earlier, content)
     of_logins = logins.keep_newest(stage.state, envelope, app, content)
     request = pb.ApplyAppRequest(
         metadata={"namespace": app.metadata.namespace, "name": app.metadata.name},

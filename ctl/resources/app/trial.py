@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 KeepFailed = Annotated[
     bool, typer.Option("--keep-failed", help="Keep the new revision if it fails, for example to debug it.")
 ]
+_FAILURES: Final = ("RunFailed", "RolloutFailed", "RolledBack", "DependencyFailed", "NotStarted", "WorkloadStopped")
 _POLL_S: Final = 0.1
 _VERDICT_MS: Final = 3_000  # from a failure that a wait has seen to the fabric's verdict
 _FIRST_EXIT_MS: Final = 500  # within which a version that cannot even start has ended
@@ -43,7 +44,7 @@ class Trial:
             yield
         except CloudlessError as error:
             if self._may_return:
-                self.check(patience_ms=_VERDICT_MS)
+                self.check(patience_ms=_VERDICT_MS if error.reason in _FAILURES else 0)
                 outlook = "unless it recovers, the app returns to its previous revision (--keep-failed prevents that)"
                 error.remedy = f"{error.remedy}; {outlook}" if error.remedy else outlook
             raise

@@ -58,3 +58,4 @@ def commands() -> Iterator[tuple[str, Command]]:
         alice,
         AddAppRevision("team", "shop", AppRevision(3, returns=True, found_absent=(AppMember("Workload", "web"),))),
     )  # it ends the update
+    yield alice, AddAppRevision("team", "shop", AppRevision(4, imports={"web:1": f"web@{old['db:1']}"}))

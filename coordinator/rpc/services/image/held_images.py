@@ -64,7 +64,8 @@ def _holds(state: State) -> Iterator[tuple[Iterable[str], str]]:
             yield references_of(past.spec), f"generation {past.generation} of workload {'/'.join(key)}"
     for key, app in state.table(App).items():
         for revision in app.history:
-            yield revision.references, f"revision {revision.number} of app {'/'.join(key)}"
+            imported = (name for names in revision.imports.values() for name in names.split())
+            yield (*revision.references, *imported), f"revision {revision.number} of app {'/'.join(key)}"
     for version in state.table(WorkflowVersion).values():
         if version.live_runs or not version.retired:
             yield of_workflow(version.spec), f"workflow {version.namespace}/{version.name}"

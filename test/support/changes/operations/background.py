@@ -27,11 +27,14 @@ def run_finishing_service(project: Project) -> None:
 @operation(is_simulated, has_volumes)
 def add_unreachable_target(project: Project) -> None:
     """Snapshots, deployments and restores must work as without it."""
-    keys = ("AWS_ACCESS_KEY_ID=key", "AWS_SECRET_ACCESS_KEY=secret", "PASSWORD=a-password-of-some-length")
-    if not project.ctl("secret", "create", "generic", "offsite", *(f"--from-literal={each}" for each in keys)).ok:
+    keys = {"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secret", "PASSWORD": "a-password-of-some-length"}
+    file = project.directory / "offsite.env"
+    file.write_text("".join(f"{key}={value}\n" for key, value in keys.items()))
+    if not project.ctl("secret", "create", "generic", "offsite", f"--from-env-file={file}").ok:
         return
     destination = SnapshotDestination(f"http://127.0.0.1:{free_port()}", bucket="copies", secret="offsite")  # noqa: S106
     for volume in project.volumes().values():
         snapshots = replace(volume.spec.snapshots or SnapshotPolicy(), destination=destination)
         wanted = replace(volume, spec=replace(volume.spec, snapshots=snapshots))
-        project.call("PutVolume", lambda: project.client.resources(PersistentVolume).put(wanted))  # noqa: B023
+        put = project.call("PutVolume", lambda: project.client.resources(PersistentVolume).put(wanted))  # noqa: B023
+        project.counts["volumes with an unreachable target"] += put.ok
