@@ -21,11 +21,13 @@ from cloudless.dev.image import build_image
 from cloudless.errors import CloudlessError, DeadlineExceeded, Unavailable
 from cloudless.resources.configmap.model import ConfigMap
 from cloudless.testing.fabric import BOX, require_containerd, running_fabric
+from cloudless.testing.images.layered_image import write_image
 from cloudless.testing.last_release import LAST
 
 pytestmark = [pytest.mark.containerd, pytest.mark.timeout(900)]
 
 NODES = [AgentPlan(f"n{number}", number, settings={"owner-share": "0.3"}) for number in (1, 2)]
+WITH_VOLUME = "cloudless.local/with-volume:test"
 SECONDS = "86413"  # tells this test's containers from all other processes
 MANIFESTS = f"""
 apiVersion: cloudless.dev/v1
@@ -34,7 +36,8 @@ metadata: {{name: native}}
 spec:
   replicas: 2
   disruption: {{offlineGrace: 5m}}
-  containers: [{{name: main, image: "{BOX}", command: [sleep, "{SECONDS}"], resources: {{requests: {{cpu: 10m}}}}}}]
+  containers:
+    - {{name: main, image: "{WITH_VOLUME}", command: [sleep, "{SECONDS}"], resources: {{requests: {{cpu: 10m}}}}}}
 ---
 apiVersion: cloudless.dev/v1
 kind: Workflow
@@ -155,6 +158,7 @@ def test_an_upgrade_under_writes_restarts_no_container_and_ends_with_equal_hashe
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
     build_image(tmp_path / "box.tar", BOX, cmd=["/bin/sh"])
+    write_image(tmp_path / "volume.tar", WITH_VOLUME, config={"Volumes": {"/rows": {}}})
     applied = [
         ("apply", "-f", str(tmp_path / name), "--wait", "--timeout", "180s") for name in ("manifests.yaml", "notes")
     ]
@@ -172,10 +176,11 @@ def test_an_upgrade_under_writes_restarts_no_container_and_ends_with_equal_hashe
         Client.from_context(config_file=fabric.context_file) as client,
     ):
         assert fabric.status().version.startswith(f"{LAST.version}+")
-        fabric.ctl("image", "import", str(tmp_path / "box.tar"))
+        for archive in ("box.tar", "volume.tar"):
+            fabric.ctl("image", "import", str(tmp_path / archive))
         for command in applied:
             fabric.ctl(*command)
-        fabric.ctl(*in_app, "for f in /state/db /data/db /cache/db; do echo written >> $f; done")
+        fabric.ctl(*in_app, "for f in /state/db /data/db /cache/db /own; do echo written >> $f; done")
         pids, before = containers(), replicas(fabric)
         assert len(pids) == 3
 
@@ -222,3 +227,7 @@ def test_an_upgrade_under_writes_restarts_no_container_and_ends_with_equal_hashe
         assert "n1" not in version_findings(fabric)
         fabric.programs, fabric.in_process = old, False
         assert replicas(fabric) == before, "the released cloudlessctl still works"
+
+        fabric.programs, fabric.in_process = new, True
+        fabric.ctl("compose", "-f", str(tmp_path / "notes/compose.yaml"), "restart")
+        assert fabric.ctl(*in_app, "cat /own").stdout == "written\n", "the earlier release made this container"

@@ -40,3 +40,13 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield loop, placed("notes-bbbbb")
     yield node, report("notes-bbbbb", m.ReplicaPhase.SUCCEEDED)
     yield admin, c.RemoveNode("a")
+
+    yield admin, c.CreateToken(m.JoinToken("again", "*", max_uses=1, expires_at_ms=2**60))
+    yield node, c.EnrollNode("again", "a", "another key")
+    yield node, c.ReportNode("a", m.NodeState.READY, "connected", device)
+    numbered = s.WorkloadSpec(replicas=2, containers=spec.containers, ordinals=s.Ordinals(parallel=True))
+    yield admin, c.PutWorkload(s.Metadata("db", "shop", {COMPOSE_SERVICE: "db"}), numbered)
+    second = c.PlannedReplica("db-1-aaaaa", 1, m.PlacementDecision("a"), ordinal=1)
+    yield loop, c.ApplyPlan("shop", "db", 10**6, replicas=(second,))
+    yield loop, c.ApplyPlan("shop", "db", 10**6, stops=(c.PlannedStop(second.replica_id, "Stopped"),))
+    yield node, report(second.replica_id, m.ReplicaPhase.SUCCEEDED, gone=True)

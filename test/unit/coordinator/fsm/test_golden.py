@@ -108,6 +108,7 @@ def test_every_declared_field_is_set_in_a_golden_log():
         for data, state in zip(log, golden_log.replay(log), strict=True):
             found.update(_fields_set([list(state.table(table.record).values()) for table in TABLES]))
             found.update(_fields_set([*state.workloads.values(), *state.nodes.values(), *state.users.values()]))
+            found.update(_fields_set(list(state.replicas.values())))
             with contextlib.suppress(ValueError):
                 found.update(_fields_set(log_entry.decode(data)))
     assert declared <= found, f"set each in a log of test/support/golden: {sorted(declared - found)}"
