@@ -184,7 +184,13 @@ def test_one_command_restores_a_destroyed_fabric(world: tuple[Underlay, External
         assert "1 bucket, 2 images and the control plane" in said
         home.ctl("bucket cp photo s3://photos/lost")
         home.ctl("bucket cp compose.yaml s3://photos/small")
-        home.ctl("backup target --keep-days 90 --wait --timeout 5m")
+        home.ctl("backup target --keep-days 90")  # `--wait` would also take a snapshot of the bucket
+        home.ctl("configmap create mark --from-literal a=1")  # so that the control plane is copied again
+        until(
+            lambda: not json.loads(home.ctl("backup target -o json").stdout).get("pending"),
+            what="the control plane's copy",
+            timeout_s=300,
+        )
     before = stored(s3)
 
     with new_machine(net, "new", tmp_path) as home:
