@@ -42,7 +42,7 @@ DISK, KEYS = "Only a disk is left", "A key or password is lost"
 INVITE, REMOVE = "Invite someone", "Remove someone"
 # These need SSH or the installer, so test/hosts/check_copies.py and test_install.py take their steps.
 LAPTOP, RESTORE = "A laptop was stolen", "Restore a backup of the coordinators"
-APP = "Restore an app"
+APP, NOW, DRILL = "Restore an app", "Back up now", "Rehearse a restore"
 WHOLE = "Every machine is lost"  # test_fabric_restore.py runs its command
 APP_BLOCKS = 2  # of MACHINES, those that restore apps. The two tests share that section
 
@@ -158,9 +158,9 @@ def volumes(fabric: LocalFabric) -> dict[str, dict]:
 
 
 def test_the_tests_follow_every_section() -> None:
-    assert set(blocks_of("backups.md")) == {TARGET, KEY, DEFAULTS, SNAPSHOTS, BACKUPS}
+    assert set(blocks_of("backups.md")) == {TARGET, KEY, DEFAULTS, NOW, SNAPSHOTS, BACKUPS}
     followed = {FILE_BACK, NO_FABRIC, DATA, NODE, SOME, EVERY, MACHINES, OFFSITE, DISK, KEYS}
-    assert set(blocks_of("recovery.md")) == followed | {APP, WHOLE, LAPTOP, RESTORE}
+    assert set(blocks_of("recovery.md")) == followed | {APP, DRILL, WHOLE, LAPTOP, RESTORE}
 
 
 def test_a_person_is_invited_and_removed(operator: Operator) -> None:
@@ -326,17 +326,15 @@ def test_data_keys_and_then_every_machine_are_lost(operator: Operator) -> None:
         operator.follow(fabric, APP)
         assert rows(fabric) == ["second"] * 3
         write(fabric, "third")
-        for name in volumes(fabric):
-            fabric.ctl("volume", "snapshot", name)
-        fabric.ctl("backup", "target", "--wait", "--timeout", "60s")
+        operator.follow(fabric, NOW)
         expected = shop.facts(fabric)
         operator.follow(fabric, SNAPSHOTS)
         operator.follow(fabric, BACKUPS)
 
     del operator.left[MACHINES][APP_BLOCKS:]
     with shop.new_fabric(plans(operator, "n2"), tag="cldisb") as fabric:
-        for _ in ("restore", "protect"):
-            operator.follow(fabric, MACHINES)
+        for section in (MACHINES, DRILL, MACHINES):  # restore, rehearse, protect
+            operator.follow(fabric, section)
         assert (shop.facts(fabric), rows(fabric)) == (expected, ["third"] * 3)
 
     for each in operator.s3.client.list_objects_v2(Bucket="backups")["Contents"]:  # as with the stolen keys of a node

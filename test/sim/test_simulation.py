@@ -73,6 +73,11 @@ def test_default_copies_give_way_but_never_as_the_last_and_failed_file_systems_f
     assert not [name for name in happened if not counts[name]], counts
 
 
+@pytest.mark.parametrize("laptops", [False, True])
+def test_snapshots_are_taken_locally_and_uploaded_under_faults(laptops):
+    assert dict(run_seed(3, profile=replace(DEFAULTS, uploads=True, laptops=laptops)).counts)["snapshots uploaded"]
+
+
 def test_laptops_take_local_snapshots_and_no_failover_counts_on_an_absent_one():
     assert dict(run_seed(3, profile=replace(DEFAULTS, laptops=True)).counts)["local default snapshots"]
 

@@ -102,6 +102,7 @@ class Profile:
     restores: bool = False  # with `transfers`: snapshots are external, and at the end an older backup is restored
     standbys: bool = False  # with `transfers`: most agents copy from node to node, and volumes ask for standbys
     defaults: bool = False  # with `standbys`: default protection is on, and few volumes ask for copies
+    uploads: bool = False  # with `defaults`: volumes have a destination, which gets their local snapshots
     laptops: bool = False  # with `defaults`: no device is stable, so snapshots stay on their own nodes
     checks: bool = False  # with `transfers`: agents check snapshots, and a default schedule comes and goes
     edits: bool = False  # with `transfers`: users change the images of workloads with volumes, and mistype some

@@ -11,7 +11,7 @@ from collections import Counter
 
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.volumes.core.snapshots import held_by
+from cloudless.coordinator.volumes.core.snapshots import held_by, local_copy, repository_of
 from cloudless.coordinator.volumes.core.standbys import is_standby, latest_standby
 from cloudless.coordinator.volumes.core.table import DeleteVolume
 from cloudless.coordinator.volumes.snapshots.commands import (
@@ -43,6 +43,11 @@ def check_entry(command: commands.Command, before: State, state: State, counts: 
     was, snapshots = before.table(VolumeSnapshot), state.table(VolumeSnapshot)
     if snapshots is not was:
         counts["default snapshots"] += sum(is_default(snapshots[key]) for key in snapshots if key not in was)
+        for key in sorted(
+            key for key in snapshots if key in was and was[key].status.upload and snapshots[key].status.local
+        ):
+            assert repository_of(state, snapshots[key]).destination, f"{key[1]} is not at its destination"
+            assert repository_of(state, local_copy(snapshots[key])).revision, f"{key[1]} has lost its local repository"
     if isinstance(command, StartVolumeTransfer) and command.automatic and not before.is_ready(command.from_node):
         for used in filter(None, (was.get((command.namespace, name)) for name in command.snapshots)):
             assert held_by(before, used) != (command.from_node,), f"only the lost node has {used.metadata.name}"

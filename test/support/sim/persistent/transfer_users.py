@@ -40,11 +40,11 @@ class TransferUsers(VolumeUsers):
     def _volume(self, name: str) -> PutVolume:
         put = super()._volume(name)
         failover = FailoverPolicy(FAILOVER_MS) if name == "a" else None
-        if self._world.profile.defaults and self._rng.random() < 0.9:
+        if self._world.profile.defaults and not self._world.profile.uploads and self._rng.random() < 0.9:
             protection = "none" if name == "c" and self._rng.random() < 0.5 else ""
             return replace(put, spec=replace(put.spec, failover=failover, protection=protection))
         snapshots = _SCHEDULE if name != "c" else None
-        if self._world.profile.restores:
+        if self._world.profile.restores or self._world.profile.uploads:
             snapshots = replace(snapshots or SnapshotPolicy(), destination=_EXTERNAL)
         standby = _BUSY if self._world.profile.standbys and (name == "a" or self._rng.random() < 0.6) else None
         return replace(put, spec=replace(put.spec, snapshots=snapshots, failover=failover, standby=standby))

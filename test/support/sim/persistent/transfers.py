@@ -127,7 +127,8 @@ class TransferChecks(VolumeChecks):
         snapshots, earlier = state.table(VolumeSnapshot), before.table(VolumeSnapshot)
         for key in sorted(snapshots) if snapshots is not earlier else ():
             status, was = snapshots[key].status, earlier[key].status.phase if key in earlier else None
-            if status.phase is SnapshotPhase.CAPTURING and was is not status.phase:
+            # One that the fabric's store has failed to take begins again, under a new id.
+            if status.phase is SnapshotPhase.CAPTURING and (was is None or earlier[key].status.id != status.id):
                 self._before[status.volume_uid, status.id] = self._files[status.volume_uid]
             elif status.phase is SnapshotPhase.READY and was is not status.phase:
                 self._counts["snapshots taken"] += 1
