@@ -33,6 +33,7 @@ class MirrorAction(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     MIRROR_ACTION_RECORD: _ClassVar[MirrorAction]
     MIRROR_ACTION_USE_VOLUME: _ClassVar[MirrorAction]
     MIRROR_ACTION_USE_SOURCE: _ClassVar[MirrorAction]
+    MIRROR_ACTION_ADOPT: _ClassVar[MirrorAction]
 IMPORT_ACTION_UNSPECIFIED: ImportAction
 IMPORT_ACTION_BEGIN: ImportAction
 IMPORT_ACTION_ADD: ImportAction
@@ -42,6 +43,7 @@ MIRROR_ACTION_UNSPECIFIED: MirrorAction
 MIRROR_ACTION_RECORD: MirrorAction
 MIRROR_ACTION_USE_VOLUME: MirrorAction
 MIRROR_ACTION_USE_SOURCE: MirrorAction
+MIRROR_ACTION_ADOPT: MirrorAction
 
 class ConnectRequest(_message.Message):
     __slots__ = ("hello", "heartbeat", "report", "device", "goodbye", "endpoints", "call_back", "egress_denial", "volumes", "ingress", "access", "node_ports", "wake", "generation")
@@ -782,7 +784,7 @@ class MirrorStep(_message.Message):
     def __init__(self, digests: _Optional[_Mapping[str, str]] = ..., action: _Optional[_Union[MirrorAction, str]] = ..., kept: _Optional[_Iterable[str]] = ..., left: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class FileComparison(_message.Message):
-    __slots__ = ("workload", "digests", "deleted", "whole")
+    __slots__ = ("workload", "digests", "deleted", "whole", "texts")
     class DigestsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -790,15 +792,24 @@ class FileComparison(_message.Message):
         key: str
         value: str
         def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    class TextsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: bytes
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
     WORKLOAD_FIELD_NUMBER: _ClassVar[int]
     DIGESTS_FIELD_NUMBER: _ClassVar[int]
     DELETED_FIELD_NUMBER: _ClassVar[int]
     WHOLE_FIELD_NUMBER: _ClassVar[int]
+    TEXTS_FIELD_NUMBER: _ClassVar[int]
     workload: str
     digests: _containers.ScalarMap[str, str]
     deleted: _containers.RepeatedScalarFieldContainer[str]
     whole: bool
-    def __init__(self, workload: _Optional[str] = ..., digests: _Optional[_Mapping[str, str]] = ..., deleted: _Optional[_Iterable[str]] = ..., whole: _Optional[bool] = ...) -> None: ...
+    texts: _containers.ScalarMap[str, bytes]
+    def __init__(self, workload: _Optional[str] = ..., digests: _Optional[_Mapping[str, str]] = ..., deleted: _Optional[_Iterable[str]] = ..., whole: _Optional[bool] = ..., texts: _Optional[_Mapping[str, bytes]] = ...) -> None: ...
 
 class ComparedFiles(_message.Message):
     __slots__ = ("replaced", "kept", "newly_kept", "newly_left", "knows_news")
