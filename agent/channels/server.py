@@ -27,14 +27,13 @@ from cloudless.agent.images import ahead, holds
 from cloudless.agent.images.archive_import import receive_archive
 from cloudless.agent.images.pins import pinning
 from cloudless.agent.images.platform_check import checking
-from cloudless.agent.images.reference import PullSecrets
+from cloudless.agent.images.reference import PullSecrets, reference_candidates
 from cloudless.agent.logs import masking
 from cloudless.agent.logs.reader import LogReader
 from cloudless.agent.logs.recorder import LogRecorder
 from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.network.sleep.node import NodeSleep
 from cloudless.agent.overlay.service import Overlay
-from cloudless.agent.runtime.containerd.image_store.images import reference_candidates
 from cloudless.agent.runtime_api import ExecRequest, Image, Runtime
 from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.aio.waiting import wait_for_event

@@ -44,7 +44,7 @@ def described(config: AgentConfig, *, termux: bool, installer: str) -> Iterator[
         yield _runs(work.values())
     elif mode.is_chosen(config):
         yield _runs((work | {"containerd": "containers without root"}).values())
-        yield "Persistent volumes and host access need an installation as root."
+        yield "Host access and enforced volume sizes need an installation as root."
         if unenforced := [name for name in _LIMITS if name not in _delegated_controllers(config)]:
             yield f'It cannot enforce {", ".join(unenforced)} limits: see "Limits without root" in docs/lend.md.'
     else:

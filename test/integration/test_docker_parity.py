@@ -153,7 +153,9 @@ async def under_agent(place, archives):
         async with running_replicas(machine.agent(place / "agent"), *archives.values()) as replicas:
             for name, case in CASES.items():
                 container = Container(name="main", image=image(name), **case.container)
-                sandbox = Sandbox(name, "default", "web", 1, WorkloadSpec(containers=(container,), **case.workload))
+                sandbox = Sandbox(
+                    name, "default", "web", 1, WorkloadSpec(containers=(container,), **case.workload), keeps_layers=True
+                )
                 for attempt in (0, 1):
                     await replicas.start(sandbox, attempt=attempt)
                     log = await replicas.logged(sandbox, END, times=attempt + 1)

@@ -134,9 +134,10 @@ def test_data_in_a_volume_of_the_image_is_not_erased_unasked(fabric, tmp_path):
     apply(fabric, "Workload", "db", workload(container, securityContext=UNSANDBOXED))
     status_of(fabric, "db", "Ready")
     run_in(fabric, "db", "cp /data/seed /data/rows")
-    assert "/data" in fabric.ctl("rollout", "restart", "workload/db", check=False).stderr
+    for command in ("rollout restart workload/db", "delete workload db"):
+        assert "/data" in fabric.ctl(*command.split(), check=False).stderr
     assert run_in(fabric, "db", "cat /data/rows") == "1"
-    fabric.ctl("delete", "workload", "db")
+    fabric.ctl("delete", "workload", "db", "--erase-data")
 
 
 def test_a_killed_program_does_not_count_as_a_success(fabric):

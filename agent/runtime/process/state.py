@@ -19,6 +19,7 @@ from pathlib import Path
 from cloudless.agent.runtime.process import records, users
 from cloudless.agent.runtime.process.processes import Process
 from cloudless.agent.runtime_api import ContainerState, ContainerView, ReplicaVolume, Sandbox, SandboxView
+from cloudless.core.containers.temporary_paths import is_temporary
 from cloudless.core.model import PortBinding
 from cloudless.core.spec import HealthCheck, Protocol, running_containers
 from cloudless.errors import InvalidArgument
@@ -70,12 +71,14 @@ class Attempt:
             return view
         spec = self.spec()
         check = json.loads(records.one(spec, "health_check", "null"))
+        of_image = tuple(_volumes(spec, "image_volume"))
         return replace(
             view,
             image_digest=records.one(spec, "image_digest"),
             tag_digest=records.one(spec, "tag_digest"),
             image_port=records.number(spec, "image_port"),
-            volumes=(*_volumes(spec, "image_volume"), *_volumes(spec, "volume")),
+            volumes=(*of_image, *_volumes(spec, "volume")),
+            has_image_volumes=not all(is_temporary(volume.path) for volume in of_image),
             image_health_check=check and HealthCheck(**check | {"command": tuple(check["command"])}),
         )
 

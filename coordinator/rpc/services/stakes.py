@@ -89,8 +89,8 @@ def _dropped(state: State, command: object) -> Iterable[Stake]:
 
 
 def _keeps_files(state: State, replica: Replica) -> bool:
-    """Returns whether the replica's successor gets its files after a stop."""
-    node = state.nodes.get(replica.node_id)
+    """Returns whether the replica's successor gets its files after a stop. Only containerd keeps them."""
+    node = state.nodes.get(replica.node_id) if replica.status.runtime == "containerd" else None
     return node is not None and node.device.spec_schema >= KEPT_FILES_SCHEMA and bool(files_id(state, replica))
 
 

@@ -39,7 +39,7 @@ _NEXT_STEPS: Final = """\
 # run a batch:         cloudlessctl map photos/*.jpg --results out/ -- python resize.py {}
 # open the console:    cloudlessctl console"""
 _WITH_ROOT: Final = (
-    "Root would add persistent volumes, host access, and sites on the ports 80 and 443. "
+    "Root would add enforced volume sizes, host access, and sites on the ports 80 and 443. "
     "A new device that joins with sudo has them."
 )
 
@@ -101,7 +101,7 @@ def start(
 
     This Linux computer becomes the coordinator and a lent node. It needs no root, keeps its state, and starts again at
     boot or login. The first start downloads Python and its packages, and prints the fabric's recovery key once. With
-    --root or under sudo, you get what `machine init` makes, with volumes and sites. The console stays on loopback.
+    --root or under sudo, you get what `machine init` makes, which can serve sites. The console stays on loopback.
 
     The command is safe to interrupt and to repeat. On a device that has joined a fabric, it starts that node.
 

@@ -30,7 +30,7 @@ _UNSHOWN: Final = (
     "Its recovery key",
     "The coordinator is running.",
     "The agent is running,",
-    "Persistent volumes and host access",
+    "Host access and enforced volume sizes",
     "# start a coordinator",
 )
 
@@ -145,8 +145,8 @@ def layout_of(*, wants_root: bool) -> Layout:
         raise FailedPrecondition(
             "Cloudless is installed here without root, and an installation as root would be a second one",
             reason="MachineInUse",
-            remedy="run `cloudlessctl start` without sudo or --root. For volumes and sites, let another device join "
-            "with sudo, or use `cloudlessctl machine add`. To start afresh as root, and lose this "
+            remedy="run `cloudlessctl start` without sudo or --root. For host access and sites, let another device "
+            "join with sudo, or use `cloudlessctl machine add`. To start afresh as root, and lose this "
             f"computer's fabric or node, first run: sh {own.programs}/install --uninstall --purge",
         )
     return SYSTEM if wants_root else own

@@ -63,6 +63,7 @@ async def running_replicas(place: AgentPlace, *archives: Path) -> AsyncIterator[
         yield replicas
         for view in await replicas.runtime.list():
             await replicas.runtime.remove_sandbox(view.replica_id)
+            await replicas.runtime.discard_files(view.replica_id)
         assert place.replica_leftovers() == []
     finally:
         await replicas.runtime.close()

@@ -15,6 +15,7 @@ from cloudless.agent.runtime_api import ReplicaVolume
 from cloudless.api.v1 import session_pb2
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.core import commands as c
+from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.rpc.services import stakes
 from cloudless.coordinator.rpc.services.usage import NodeAnswer
 from cloudless.coordinator.storage.repair.records import HolderHealth, StorageHealth
@@ -134,6 +135,15 @@ async def test_an_earlier_agent_is_asked_unless_it_keeps_the_image_volumes() -> 
         fabric = Running(COMPOSE, None, spec)
         fabric.apply(c.ReportNode("a", NodeState.READY, "connected", replace(lender(), spec_schema=19)))
         assert ("which node a did not report" in await fabric.refusal(ERASING["restart"])) is is_refused
+
+
+@pytest.mark.parametrize(("runtime", "is_refused"), [("containerd", False), ("proot", True)])
+async def test_a_stop_is_refused_only_where_the_node_would_not_keep_the_files(runtime: str, is_refused: bool) -> None:
+    fabric = Running(NATIVE, WRITTEN, image_volumes.declined(service(replicas=1)))
+    fabric.apply(c.AnnounceCoordinator("c1", "1", SCHEMA), actor="coordinator/c1")
+    (replica,) = fabric.replicas("db")
+    fabric.apply(c.ReportReplicas("a", (c.ReportedReplica(replica.id, replace(replica.status, runtime=runtime)),)))
+    assert bool(await fabric.refusal(ERASING["stop"])) is is_refused
 
 
 async def test_a_deletion_is_refused_like_any_other_change() -> None:
