@@ -34,6 +34,7 @@ DIRECT = {
         "apps/offsite/copying.py": 1,
         "apps/offsite/read_back.py": 1,
         "apps/offsite/saving.py": 1,
+        "apps/restore_points/recording.py": 1,
         "backup/fence.py": 1,
         "backup/restore.py": 2,
         "backup/schedule.py": 1,
