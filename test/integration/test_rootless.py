@@ -7,6 +7,8 @@ import os
 import signal
 import socket
 from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
 from typing import Any
 
 import httpx
@@ -19,6 +21,7 @@ from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image, build_web_image
 from cloudless.testing.addresses import lasting_port
 from cloudless.testing.fabric import BOX, WEB, require_containerd, running_fabric
+from cloudless.testing.images.postgres_image import build_postgres_image
 from cloudless.testing.rootless import UID, RootlessNode, rootless_node
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("rootless"), pytest.mark.timeout(400)]
@@ -229,6 +232,29 @@ def test_a_pause_freezes_a_job_that_has_no_cgroup(laptop: RootlessNode) -> None:
         assert laptop.agent("owner", command).returncode == 0
         fabric.wait_for(lambda status=status: job.status() == status, what=f"the job to be {status}")
     page_at(fabric, HOST_PORT)
+
+
+@pytest.mark.soak
+def test_compose_runs_a_database_that_keeps_its_rows(laptop: RootlessNode, tmp_path: Path) -> None:
+    fabric, image = laptop.fabric, "cloudless.local/postgres:test"
+    fabric.ctl("image", "import", str(build_postgres_image(tmp_path / "image.tar", image)), "--node", "laptop")
+    db = {
+        "image": image,
+        "environment": {"POSTGRES_PASSWORD": "secret"},
+        "healthcheck": {"test": ["CMD", "pg_isready"], "interval": "1s"},
+        "deploy": {"placement": {"constraints": ["node.labels.role == laptop"]}},
+    }
+    (tmp_path / "compose.yaml").write_text(json.dumps({"name": "shop", "services": {"db": db}}))
+    compose = partial(fabric.ctl, "compose", "-f", str(tmp_path / "compose.yaml"))
+    query = partial(fabric.ctl, "exec", "workload/shop-db", "--", "psql", "-U", "postgres", "-Atc")
+    try:
+        compose("up", "--wait")
+        query("create table orders as select 42")
+        compose("down")
+        compose("up", "--wait")
+        assert query("select * from orders").stdout == "42\n"
+    finally:
+        compose("down", "--volumes")
 
 
 @pytest.mark.soak

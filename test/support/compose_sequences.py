@@ -111,7 +111,7 @@ class OnFabric:
             self.fabric.start_agent(self.plan)
 
     def _placed(self) -> bool:
-        return any(each["workload"] == SERVICE and each.get("nodeId") for each in self.fabric.get("replicas"))
+        return any(each.get("nodeId") for each in self.fabric.get("replicas"))
 
     def _owner(self, word: str) -> None:
         if self.rootless is not None:
