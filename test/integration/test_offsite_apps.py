@@ -128,6 +128,9 @@ def test_damage_a_changed_password_and_a_versioned_bucket_are_reported(
         def problems() -> str:
             return fabric.ctl("get", "problems", "-o", "json", check=False).stdout
 
+        def first_status() -> dict[str, Any]:
+            return json.loads(fabric.ctl("get", "volumesnapshot/first", "-o", "json").stdout)["items"][0]["status"]
+
         def prune() -> None:
             fabric.ctl("volume", "snapshot", "album", "--name", "pruned", *TIMEOUT)
             fabric.ctl("delete", "volumesnapshot", "pruned")
@@ -165,6 +168,9 @@ def test_damage_a_changed_password_and_a_versioned_bucket_are_reported(
         set_password(SECRET["PASSWORD"])
         fabric.wait_for(lambda: "PasswordChanged" not in problems(), what="the problem's end")
 
+        for name in ("second", "third", "fourth"):  # the last three are restored from the fabric, not from the bucket
+            fabric.ctl("volume", "snapshot", "album", "--name", name, *TIMEOUT)
+        fabric.wait_for(lambda: "local" not in first_status(), what="the end of the local copy")
         pack = max(s3.client.list_objects_v2(Bucket="backups")["Contents"], key=lambda each: each["Size"])["Key"]
         data = bytearray(s3.client.get_object(Bucket="backups", Key=pack)["Body"].read())
         data[150_000] ^= 1
