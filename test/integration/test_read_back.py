@@ -42,11 +42,13 @@ def test_each_kind_of_loss_is_found_and_followed_by_a_whole_snapshot(tmp_path: P
             before = offsite()[-1]
             stamps = objects.stamps(f"{before['status']['repository']}/")
             fabric.wait_for(lambda: time.time() * 1000 > max(at for _, at in stamps.values()) + 1000, what="a tick")  # noqa: B023
-            ours = [name for name in stamps if f"/{prefix}{int(before['status']['id']):019}" in name]
+            ids = {name: name.partition(f"/{prefix}")[2][:19] for name in stamps}
+            ours = [name for name in stamps if ids[name] == max(ids.values())]  # a snapshot of equal data adds no pack
             size, name = max((stamps[each][0], each) for each in ours)
             objects.delete(name) if how == "delete" else objects.put(name, bytes(size - (how == "truncate")))
             fabric.ctl("backup", "target", "--wait", "--timeout", "120s")
-            lost, new = offsite()[-2:]
+            lost, *later, new = (e for e in offsite() if int(e["status"]["id"]) >= int(before["status"]["id"]))
+            assert not any(each["status"]["reason"] for each in (*later, new))  # the fabric's, and the command's
             assert (lost["metadata"]["name"], lost["status"]["reason"]) == (before["metadata"]["name"], "DataLost")
             fabric.ctl("cp", f"snapshot/{new['metadata']['name']}:/big", "volume/shop-data:/back")
             assert shop.inside(fabric, "md5sum < /data/back; rm /data/back") == digest
