@@ -146,6 +146,8 @@ class ChannelServer:
             case "traffic" if self.sleep is not None and self.last_clients is not None:
                 for client in (*await self.last_clients(order.traffic), *self.sleep.last_clients(order.traffic)):
                     await send(stream, pb.ChannelRequest(client=client))
+            case "listeners" if order.listeners.count_connections:
+                await self._count_connections(order.listeners.replica_id, stream)
             case "listeners":
                 await self._listeners(order.listeners.replica_id, stream)
             case "usage":
@@ -199,6 +201,14 @@ class ChannelServer:
 
         found = await asyncio.to_thread(listeners_of, await self.runtime.processes(replica_id))
         await send(stream, pb.ChannelRequest(listeners=to_proto(found, ReplicaListeners)))
+
+    async def _count_connections(self, replica_id: str, stream: Stream) -> None:
+        from cloudless.agent.runtime.connections import accepted_by
+
+        if (assignment := self.replicas.assignment(replica_id)) is None:
+            raise self._absent(replica_id)
+        count = await accepted_by(self.runtime, replica_id, assignment.spec)
+        await send(stream, pb.ChannelRequest(listeners=ReplicaListeners(accepted_connections=count)))
 
     def _container(self, replica_id: str, container: str) -> str:
         """Returns the container's name, which defaults to the replica's first container. Raises NotFound."""

@@ -15,6 +15,7 @@ from cloudless.agent.images.pins import pinning
 from cloudless.agent.images.platform_check import checking
 from cloudless.agent.images.reference import PullSecrets
 from cloudless.agent.runtime import bucket_variables, step_variables
+from cloudless.agent.runtime.connections import CountsConnections
 from cloudless.agent.runtime.wasm.modules import is_module
 from cloudless.agent.runtime_api import (
     BLOB_NOT_FOUND,
@@ -239,6 +240,10 @@ class RouterRuntime:
 
     async def processes(self, replica_id: str) -> Sequence[int]:
         return await self._holding(replica_id).processes(replica_id)
+
+    async def accepted_connections(self, replica_id: str) -> int | None:
+        runtime = self._holding(replica_id)
+        return await runtime.accepted_connections(replica_id) if isinstance(runtime, CountsConnections) else None
 
     async def set_frozen(self, replica_id: str, frozen: bool) -> None:
         await self._holding(replica_id).set_frozen(replica_id, frozen)

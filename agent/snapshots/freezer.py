@@ -3,6 +3,7 @@
 Freezing the cgroups of its replicas would miss `cp`, a replica that starts meanwhile and asynchronous writes, and would
 fail their probes. A frozen file system has finished all writes, synced them and write-protected all mapped pages, and
 it still serves reads. `freeze_guard` freezes. If it is killed, this module thaws; if both die, the agent does.
+A plain volume has no file system of its own, so `plain_guard` stops its containers instead.
 """
 
 import contextlib
@@ -16,6 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.snapshots import freeze_guard
+from cloudless.agent.volumes import plain
 from cloudless.agent.volumes.disk import images
 from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
@@ -27,6 +29,8 @@ PAUSE_MS_MAX: Final = 10_000  # the default, if a task sets no limit
 def thaw(mount: Path) -> bool:
     """Thaws the volume at this path, and returns whether it was frozen. Raises OSError."""
     with opened(mount, os.O_DIRECTORY) as descriptor, turn(descriptor, mount.parent):
+        if plain.is_plain(mount):
+            return plain.resume(mount)
         return freeze_guard.is_mount_root(descriptor) and freeze_guard.thaw(descriptor)
 
 
@@ -50,8 +54,10 @@ class Freezer:
         self.longest_pause_ms = 0
         self._top = top
         self._pause_ms_max = pause_ms_max
+        self._mount = plain.mount_of(top)
+        guard = ("-m", f"{plain.__name__}_guard") if plain.is_plain(self._mount) else ("-S", freeze_guard.__file__)
         self._guard = subprocess.Popen(
-            [sys.executable, "-I", "-S", freeze_guard.__file__, str(top)],
+            [sys.executable, "-I", *guard, str(top)],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             bufsize=0,
@@ -110,7 +116,9 @@ class Freezer:
         status, _, value = self._answers.readline().decode().strip().partition(" ")
         if not status:
             self._guard.wait()
-            if freeze_guard.is_mount_root(self._top):
+            if plain.is_plain(self._mount):
+                plain.resume(self._mount)
+            elif freeze_guard.is_mount_root(self._top):
                 freeze_guard.thaw(self._top)
             raise FailedPrecondition("the process that froze the volume was killed", reason="SnapshotInterrupted")
         return status, value

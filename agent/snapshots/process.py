@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.snapshots import freeze_guard
+from cloudless.agent.volumes import plain
 from cloudless.backups.repository.progress import Progress
 from cloudless.errors import CloudlessError
 from cloudless.host import linux
@@ -32,7 +33,7 @@ def open_mount(mount: Path) -> int:
     """Opens the root of a volume's file system, and returns the descriptor. Raises OSError, also if it is not
     mounted."""
     top = os.open(mount, os.O_RDONLY | os.O_DIRECTORY)
-    if not freeze_guard.is_mount_root(top):
+    if not (plain.is_plain(mount) or freeze_guard.is_mount_root(top)):
         raise OSError(errno.ENODEV, "its file system is not mounted")
     return top
 

@@ -106,7 +106,11 @@ class AppWrite:
                 fabric.call(rpc.PutConfigMap, request)
             if self.read.uploads and not self.is_new:  # the running version sees those files at once
                 self.request.check_start = True
-                replaced = (source.volume for source in self.read.uploads if source.holds is not Holds.DATA)
+                replaced = (
+                    source.volume
+                    for source in self.read.uploads
+                    if source.holds is not Holds.DATA or source.is_followed
+                )
                 self.request.uploaded_volumes[:] = replaced
                 awaiting(lambda: self.dry_run(fabric))
             upload(self.read)

@@ -6,7 +6,8 @@ git          apps that follow a repository: their follower, their builds and the
 offsite      the fabric's off-site target, which gets a copy of each app
 restore_points  the records of an app's revision with a snapshot of each volume
 restores     the RPCs that return an app to a restore point
-updates      the steps of every change: pulls, snapshots, a verdict, and a rollback
+updates      the sequence of every change: pulls, a restore point, a trial, and the way back
+returning    writes the earlier resources for that way back
 core         pure: which resources an app owns, what a change removes, the history and the status
 
 Clients render an app's source into native resources. The coordinator reads no source, and calls no address
@@ -31,11 +32,11 @@ def _loops(backend: Backend) -> list[Loop]:
     from cloudless.coordinator.apps.offsite.read_back import ReadBackLoop
     from cloudless.coordinator.apps.offsite.saving import AppSaving
     from cloudless.coordinator.apps.restore_points.recording import PointRecording
+    from cloudless.coordinator.apps.returning import Returning
     from cloudless.coordinator.apps.updates.controller import UpdateLoop
     from cloudless.coordinator.apps.updates.images import NodeImages
     from cloudless.coordinator.apps.updates.preparation_loop import PreparationLoop
     from cloudless.coordinator.apps.updates.replaced_uploads import ask_nodes
-    from cloudless.coordinator.apps.updates.returning import Returning
     from cloudless.coordinator.apps.updates.trial_loop import TrialLoop
 
     store, rng = backend.store, random.Random()  # noqa: S311

@@ -69,7 +69,10 @@ At = Annotated[
     str, typer.Option("--at", metavar="TIME", help="The newest up to this time, such as 'yesterday 18:00' or 3h.")
 ]
 EraseData = Annotated[
-    bool, typer.Option("--erase-data", help="Proceed even if this erases data outside persistent volumes.")
+    bool, typer.Option("--erase-data", help="Proceed even if data is erased, or is no longer used where it was.")
+]
+KeepFailed = Annotated[
+    bool, typer.Option("--keep-failed", help="Keep an app's new revision if it fails, for example to debug it.")
 ]
 AllowWider = Annotated[
     bool, typer.Option("--allow-wider", help="Proceed even if a side effect lets more clients reach a route or port.")

@@ -96,6 +96,7 @@ def apply(
     ] = False,
     erase_data: options.EraseData = False,
     allow_wider: options.AllowWider = False,
+    keep_failed: options.KeepFailed = False,
     registry_auth: options.RegistryAuth = None,
     import_data: options.ImportData = None,
     read_with: options.ReadWith = None,
@@ -145,6 +146,7 @@ def apply(
         take_over=take_over,
         erase_data=erase_data,
         allow_wider=allow_wider,
+        keep_failed=keep_failed,
     )
     front_end = _WithNodes(
         app,
@@ -204,8 +206,10 @@ def apply(
         if ingresses := [(outcome.namespace, outcome.name) for outcome in outcomes if outcome.kind == "Ingress"]:
             from cloudless.ctl.resources.ingress import wait as serving
 
-            for ingress in serving.settled(app, ingresses, timeout_ms=timeout_ms):
+            settled = list(serving.settled(app, ingresses, timeout_ms=timeout_ms))
+            for ingress in settled:
                 serving.report(app, ingress, table=format == "table" and len(ingresses) <= LINES_MAX)
+            serving.require_answers(settled)
     elif any(outcome.kind == "Ingress" and outcome.record and not outcome.record.status.nodes for outcome in outcomes):
         app.note(NO_INGRESS_NODE)
     if format == "table":

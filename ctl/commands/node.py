@@ -136,10 +136,11 @@ def drain(
     timeout: options.Timeout = "10m",
     erase_data: options.EraseData = False,
     format: options.DataOutput = "table",
-) -> None:
+) -> int:
     """Move replicas off nodes, respecting minAvailable and disruption budgets.
 
-    Replacements start first. The node stays unschedulable until it is uncordoned.
+    Replacements start first. The node stays unschedulable until it is uncordoned. Exits with status 1 if a replica
+    has stopped and has no replacement, unless its volume has `onDrain: stay`.
 
     Persistent volumes move with their replicas, which pause while the last changes are sent. If a volume cannot move,
     its replicas stop, and start again when the node is uncordoned. One with damaged files waits for `volume repair`.
@@ -162,6 +163,7 @@ def drain(
     for started in drains if wait else ():
         started.finish(timeout_ms=timeout_ms)
     formats.print_result(app, format, {"nodes": [item.data() for item in drains]})
+    return int(any(item.has_stopped_services for item in drains))
 
 
 @command("label")

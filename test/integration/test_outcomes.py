@@ -370,5 +370,5 @@ async def test_an_app_is_not_called_ready_while_its_domain_has_no_service(user, 
     await user.compose_up(SITE.replace("web: {image: 'web:1', expose: [80]}", "old: {image: 'old:1'}"))
     await user.fabric.ctl("compose", "-f", user.write(SITE), "up", "-d", "--remove-orphans")
     await add_domain(user)
-    said = await user.fabric.ctl("app", "rollback", "shop")
+    said = await user.fabric.ctl("app", "rollback", "shop", code=1)
     assert ("its site does not answer" in said, "is ready" in said) == (True, False), said

@@ -274,6 +274,37 @@ def test_a_process_is_reached_by_name(laptop: RootlessNode) -> None:
     fabric.ctl("delete", "workload", "plain", "--yes")
 
 
+def test_a_volume_has_consistent_snapshots_and_moves_to_a_node_with_root(laptop: RootlessNode) -> None:
+    fabric = laptop.fabric
+    count = "n=0; while :; do n=$((n + 1)); echo $n >>/data/first; echo $n >>/data/second; usleep 1000; done"
+    main = {"name": "main", "image": BOX, "volumeMounts": [{"name": "rows", "mountPath": "/data"}]}
+    main["command"] = ["sh", "-c", f"[ -e /data/first ] && exec sleep 1000; {count}"]
+    workload = {"containers": [main], "volumes": [{"name": "rows", "persistent": {"name": "rows"}}]}
+    specs = {"Volume": {"node": "laptop"}, "Workload": workload | {"termination": {"gracePeriod": "1ms"}}}
+    for kind, spec in specs.items():
+        manifest = {"apiVersion": "cloudless.dev/v1", "kind": kind, "metadata": {"name": "rows"}, "spec": spec}
+        fabric.ctl("apply", "-f", "-", "--wait", stdin=json.dumps(manifest))
+
+    def lines() -> list[int]:
+        fabric.ctl("wait", "workload/rows", "--for", "available")
+        script = "wc -l </data/first; wc -l </data/second"
+        return [int(word) for word in fabric.ctl("exec", "workload/rows", "--", "sh", "-c", script).stdout.split()]
+
+    try:
+        before = lines()[1]
+        fabric.ctl("volume", "snapshot", "rows", "--name", "early")
+        after = lines()[0]
+        fabric.wait_for(lambda: lines()[0] > after, what="the writer to go on")
+        fabric.ctl("volume", "restore", "rows", "early", "--yes")
+        first, second = lines()
+        assert before <= second <= first <= min(second + 1, after)
+        fabric.ctl("volume", "move", "rows", "--to", "server")
+        assert lines() == [first, second]
+    finally:
+        fabric.ctl("delete", "workload", "rows", "--wait")
+        fabric.ctl("delete", "volume", "rows")
+
+
 def test_the_owners_commands_work_from_outside(laptop: RootlessNode) -> None:
     assert laptop.agent("owner", "set", "--allow-metered", "true").returncode == 0
     findings = {each["check"]: each for each in json.loads(laptop.agent("doctor", "-o", "json").stdout)}

@@ -26,6 +26,7 @@ from cloudless.agent.network.addresses import ServerFor
 from cloudless.agent.network.isolation import Isolation
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.runtime import freezer, step_variables
+from cloudless.agent.runtime.connections import accepted_in
 from cloudless.agent.runtime.containerd import files, host, labels, stats
 from cloudless.agent.runtime.containerd.api import (
     containers_pb2,
@@ -351,6 +352,13 @@ class ContainerdRuntime:
         """Returns the pids at the roots of the process trees of the replica's running containers."""
         pids = [view.pid for view in await self._containers.of(replica_id) if view.pid]
         return [root for pid in pids for root in process_trees.container_roots(pid)]
+
+    async def accepted_connections(self, replica_id: str) -> int | None:
+        try:
+            network = self._sandboxes.network_namespace(replica_id)
+            return await accepted_in(network) if network else None
+        except KeyError, OSError:  # its sandbox is gone
+            return None
 
     async def set_frozen(self, replica_id: str, frozen: bool) -> None:
         await asyncio.to_thread(freezer.set_frozen, replica_id, await self.processes(replica_id), frozen)

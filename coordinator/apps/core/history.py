@@ -2,12 +2,14 @@
 
 from typing import Final
 
+from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.volumes.core.restore_points import points_of
 from cloudless.core.model import Severity
+from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.errors import Conflict, FailedPrecondition, NotFound
 from cloudless.resources.app.model import FAILED, HEALTHY, REVISIONS_MAX, VERIFYING, App, AppRevision
@@ -16,6 +18,13 @@ from cloudless.resources.app.updates import AppUpdatePhase, blocks_changes, desc
 TABLE: Final = Table(kind="app", record=App, field="apps", since=11)
 SEQUENCE_SCHEMA: Final = 20  # an update is an ordinary revision, and any revision may return
 ROLLBACK: Final = "rollback to "  # how the cause of a revision from `app rollback` begins
+
+
+@quick_frozen
+class AddAppRevision(Command):
+    namespace: str = ""
+    name: str = ""
+    revision: AppRevision = AppRevision()
 
 
 def find_app(state: State, namespace: str, name: str) -> App:

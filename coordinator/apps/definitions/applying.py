@@ -13,7 +13,7 @@ from cloudless.changes.change import CONSOLE, Change, Indexed, Intent, Resource
 from cloudless.changes.finding import Finding, Reason
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import audiences, leftovers, members
-from cloudless.coordinator.apps.core.history import SEQUENCE_SCHEMA, find_app, require_no_update
+from cloudless.coordinator.apps.core.history import SEQUENCE_SCHEMA, AddAppRevision, find_app, require_no_update
 from cloudless.coordinator.apps.core.images import agreed
 from cloudless.coordinator.apps.core.members import Members, Name
 from cloudless.coordinator.apps.definitions import (
@@ -27,7 +27,7 @@ from cloudless.coordinator.apps.definitions import (
 from cloudless.coordinator.apps.definitions.images import with_digests
 from cloudless.coordinator.apps.definitions.preflight import check_starts
 from cloudless.coordinator.apps.definitions.resources import request_of, shown
-from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
+from cloudless.coordinator.apps.definitions.state import PutApp
 from cloudless.coordinator.apps.updates import routes, trial, volumes
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import StartWorkloads

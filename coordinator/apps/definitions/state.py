@@ -6,7 +6,7 @@ from typing import Final
 
 from cloudless.coordinator.apps.core import history
 from cloudless.coordinator.apps.core.following import source_put
-from cloudless.coordinator.apps.core.history import TABLE
+from cloudless.coordinator.apps.core.history import TABLE, AddAppRevision
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
@@ -16,7 +16,7 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
-from cloudless.resources.app.model import MEMBERS_MAX, App, AppRevision, AppSpec
+from cloudless.resources.app.model import MEMBERS_MAX, App, AppSpec
 
 
 @quick_frozen
@@ -25,13 +25,6 @@ class PutApp(Command):
     spec: AppSpec = AppSpec()
     expected_revision: int | None = None
     role: str = ""
-
-
-@quick_frozen
-class AddAppRevision(Command):
-    namespace: str = ""
-    name: str = ""
-    revision: AppRevision = AppRevision()
 
 
 @quick_frozen

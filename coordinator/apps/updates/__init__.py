@@ -6,7 +6,7 @@ preparing   the pulls before any workload's rollout, also outside apps
 saving      the restore point; `revision_snapshots` takes its snapshots, and `retention` expires them
 trial       the verdict on a revision; `verdict` gives it from `health`
 way_back    what returns after a failure; `visitors` finds the data that no client has written
-reverting   the steps back, which the restore of an app takes too; `returning` writes the earlier resources
+reverting   the steps back, which the restore of an app takes too
 
 An update is a revision that the fabric makes from the new images of an app's tags. Its record reports on that revision,
 and holds the state of any way back. Each step is one log entry, which a pure function plans from the state alone.

@@ -4,8 +4,8 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from cloudless.coordinator.access.core.quotas.writes import check_quotas
+from cloudless.coordinator.apps.core.history import AddAppRevision
 from cloudless.coordinator.apps.core.members import workloads_of
-from cloudless.coordinator.apps.definitions.state import AddAppRevision
 from cloudless.coordinator.apps.updates import health, volumes
 from cloudless.coordinator.apps.updates.state import AdvanceAppUpdate
 from cloudless.coordinator.core.commands import Command, DeleteWorkload, PutWorkload, StartWorkloads, StopWorkloads

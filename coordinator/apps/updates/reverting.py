@@ -112,7 +112,11 @@ def _restore_volumes(draft: Draft) -> str:
             return why
         if users := holders(draft.state, volume):
             return f"{users[0].id} still uses volume {held.name}"
-        left.append((held, volume))
+        if _is_as_before(draft, held, volume):
+            draft.delete_snapshot(held.kept)
+            draft.change_volume(held.name, restored=True, kept="")
+        else:
+            left.append((held, volume))
     for _, volume in left:
         last = volume.status.transfer
         failed = last is not None and last.id > draft.update.id and last.phase is TransferPhase.FAILED
@@ -127,6 +131,16 @@ def _restore_volumes(draft: Draft) -> str:
         draft.commands.append(command)
         return f"restores volume {held.name}"
     return ""
+
+
+def _is_as_before(draft: Draft, held: AppUpdateVolume, volume: PersistentVolume) -> bool:
+    """Returns whether the failed version has changed no file, which spares the copy and the wait for it."""
+    kept, before = draft.snapshot(held.kept), draft.snapshot(held.before)
+    if kept is None or before is None or draft.update.was_asked_to_return or volume.status.epoch != held.epoch:
+        return False
+    return kept.status.phase is SnapshotPhase.READY and kept.status.same_as == (
+        before.status.same_as or before.status.id
+    )
 
 
 def _may_retry(draft: Draft, failed_at_ms: int) -> bool:

@@ -17,7 +17,6 @@ from cloudless.ctl.output import formats, table
 from cloudless.ctl.resources import manifests
 from cloudless.ctl.resources.app import changes
 from cloudless.ctl.resources.app.resource import STUB
-from cloudless.ctl.resources.app.trial import KeepFailed
 from cloudless.deploy import NOTHING, compose_apps
 
 _Name = Annotated[str, typer.Argument(metavar="NAME", autocompletion=options.names_of("app"))]
@@ -48,7 +47,7 @@ def apply(
     ] = False,
     erase_data: options.EraseData = False,
     allow_wider: options.AllowWider = False,
-    keep_failed: KeepFailed = False,
+    keep_failed: options.KeepFailed = False,
     format: options.DataOutput = "table",
 ) -> None:
     """Create or update an app from manifests or a Helm chart.
@@ -107,6 +106,7 @@ def delete(
     name: _Name,
     volumes: Annotated[bool, typer.Option("--volumes", help="Also destroy the app's volumes and their data.")] = False,
     dry_run: _DryRun = False,
+    erase_data: options.EraseData = False,
     format: options.DataOutput = "table",
 ) -> None:
     """Delete an app, with its resources and revisions.
@@ -118,7 +118,9 @@ def delete(
     cloudlessctl app delete shop
     cloudlessctl app delete shop --volumes --dry-run
     """
-    request = app_pb2.DeleteAppRequest(namespace=app.namespace, name=name, volumes=volumes, dry_run=dry_run)
+    request = app_pb2.DeleteAppRequest(
+        namespace=app.namespace, name=name, volumes=volumes, dry_run=dry_run, erase_data=erase_data
+    )
     deployed = app.fabric
     present = [
         volume.metadata.name for volume in deployed.listed("Volume", [(app.namespace, "")], "") if not volume.deleting

@@ -73,8 +73,8 @@ def down(
     record = compose_apps.find_app(deployed, namespace, project.name)
     compose_apps.check_app(record, project.name)
     # The coordinator would refuse the deletion too, but only after the services have stopped.
-    if record is not None and record.update.updates and (step := updates.activity(record.update.updates[-1])):
-        raise updates.in_progress(namespace, name, step)
+    if record is not None and record.update.updates and updates.blocks_changes(last := record.update.updates[-1]):
+        raise updates.in_progress(namespace, name, updates.activity(last))
     stored = compose_apps.stored_resources(deployed, namespace, project.name)
     project.names.learn("Ingress", [resource for key, resource in stored.items() if key[0] == "Ingress"])
     workloads = {key[1]: item for key, item in stored.items() if key[0] == "Workload"}

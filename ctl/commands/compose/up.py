@@ -24,7 +24,7 @@ from cloudless.ctl.commands.compose.project import Project, chosen_workloads
 from cloudless.ctl.output.file_names import change_lines
 from cloudless.ctl.output.table import safe
 from cloudless.ctl.resources.app.audiences import ways_in
-from cloudless.ctl.resources.app.trial import KeepFailed, Trial
+from cloudless.ctl.resources.app.trial import Trial
 from cloudless.ctl.resources.workload import image_volumes
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.ctl.resources.workload.status import is_available
@@ -78,7 +78,7 @@ def up(
     ] = False,
     erase_data: options.EraseData = False,
     allow_wider: options.AllowWider = False,
-    keep_failed: KeepFailed = False,
+    keep_failed: options.KeepFailed = False,
     registry_auth: options.RegistryAuth = None,
     import_data: options.ImportData = None,
     read_with: options.ReadWith = None,

@@ -77,7 +77,8 @@ def await_workloads(app: App, item: app_pb2.App, *, timeout_ms: int) -> None:
     if routed := [(ingress.metadata.namespace, ingress.metadata.name) for ingress in ingresses]:
         from cloudless.ctl.resources.ingress import wait as serving
 
-        if serving.failing(app, routed, timeout_ms=timeout_ms):
+        if silent := serving.failing(app, routed, timeout_ms=timeout_ms):
             app.note(f"app/{item.metadata.name} runs, but its site does not answer")
+            serving.require_answers(silent)
             return
     app.note(f"app/{item.metadata.name} is ready")

@@ -3,9 +3,7 @@
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Annotated, Final
-
-import typer
+from typing import TYPE_CHECKING, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.progress import Progress
@@ -19,9 +17,6 @@ from cloudless.resources.app.updates import SETTLING, activity, is_running
 if TYPE_CHECKING:
     from cloudless.api.v1 import app_pb2, app_update_pb2
 
-KeepFailed = Annotated[
-    bool, typer.Option("--keep-failed", help="Keep the new revision if it fails, for example to debug it.")
-]
 _FAILURES: Final = ("RunFailed", "RolloutFailed", "RolledBack", "DependencyFailed", "NotStarted", "WorkloadStopped")
 _POLL_S: Final = 0.1
 _VERDICT_MS: Final = 3_000  # from a failure that a wait has seen to the fabric's verdict

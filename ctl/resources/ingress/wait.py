@@ -40,25 +40,30 @@ def settled(app: App, keys: Iterable[tuple[str, str]], *, timeout_ms: int) -> It
         yield _judged(app, _until(app, key, passes, end_ms, needs_address=True), end_ms)
 
 
-def failing(app: App, keys: Iterable[tuple[str, str]], *, timeout_ms: int) -> bool:
-    """Waits for the verdicts on the backends, reports those that do not answer, and returns whether there are any."""
-    end_ms, found = app.clock.monotonic_ms() + timeout_ms, False
+def failing(app: App, keys: Iterable[tuple[str, str]], *, timeout_ms: int) -> list[ingress_pb2.Ingress]:
+    """Waits for the verdicts on the backends, and reports and returns the ingresses that do not answer."""
+    end_ms, found = app.clock.monotonic_ms() + timeout_ms, []
     for key in keys:
         with contextlib.suppress(NotFound):  # the user has deleted it
             if not answers(ingress := _judged(app, STUB.get(app, *key), end_ms)):
                 report(app, ingress, table=False)
-                found = True
+                found.append(ingress)
     return found
 
 
 def require_backends(app: App, name: str, *, timeout_ms: int) -> None:
     """Waits for the verdicts on an app's routes and domains. Raises FailedPrecondition if one gets no answer."""
     end_ms = app.clock.monotonic_ms() + timeout_ms
-    for listed in app.fabric.listed("Ingress", [(app.namespace, "")], f"{APP}={name}"):
-        ingress = _judged(app, listed, end_ms) if DOMAIN in listed.metadata.annotations else listed
+    listed = app.fabric.listed("Ingress", [(app.namespace, "")], f"{APP}={name}")
+    require_answers(_judged(app, each, end_ms) if DOMAIN in each.metadata.annotations else each for each in listed)
+
+
+def require_answers(ingresses: Iterable[ingress_pb2.Ingress]) -> None:
+    """Raises FailedPrecondition if a route is known to get no answer."""
+    for ingress in ingresses:
         for problem in ingress.status.problems:
             if problem.reason in _NO_ANSWER and not problem.warning:
-                message = f"the app is deployed, but {some(hosts(ingress))} gets no answer: {problem.message}"
+                message = f"it is deployed, but {some(hosts(ingress))} gets no answer: {problem.message}"
                 raise FailedPrecondition(message, reason="RouteBroken", remedy=problem.remedy)
 
 

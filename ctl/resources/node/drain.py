@@ -80,6 +80,12 @@ class Drain:
                 f"warning: stopped, as their volumes cannot move: {names}; `cloudlessctl uncordon {name}` starts them"
             )
 
+    @property
+    def has_stopped_services(self) -> bool:
+        """Returns whether a workload is left without a replica, although no `onDrain: stay` has asked for that."""
+        asked = {(volume.namespace, name) for volume in self._volumes if volume.stays for name in volume.workloads}
+        return not self._stopped.keys() <= asked
+
     def data(self) -> dict[str, Any]:
         """Returns the drain's result for JSON and YAML output."""
         stopped = [

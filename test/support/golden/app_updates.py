@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cloudless.coordinator.apps.definitions.state import AddAppRevision, DeleteApp, PutApp
+from cloudless.coordinator.apps.core.history import AddAppRevision
+from cloudless.coordinator.apps.definitions.state import DeleteApp, PutApp
 from cloudless.coordinator.apps.updates.state import AdvanceAppUpdate, AdvancePreparation
 from cloudless.coordinator.core.commands import AnnounceCoordinator, Command, PutWorkload
 from cloudless.coordinator.volumes.snapshots.commands import PutVolumeSnapshot

@@ -8,7 +8,8 @@ from typing import Final
 from cloudless.coordinator.access.api_tokens.state import ApiToken, CreateApiToken
 from cloudless.coordinator.access.policies.state import PutPolicy
 from cloudless.coordinator.access.secrets.state import PutSecret
-from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
+from cloudless.coordinator.apps.core.history import AddAppRevision
+from cloudless.coordinator.apps.definitions.state import PutApp
 from cloudless.coordinator.apps.git.state import RecordAppGit
 from cloudless.coordinator.apps.offsite.state import RecordSavedApps, SetOffsiteTarget
 from cloudless.coordinator.apps.updates.state import AdvanceAppUpdate, AdvancePreparation, JudgeAppRevision

@@ -6,7 +6,8 @@ from collections.abc import Iterator
 
 from cloudless.coordinator.access.api_tokens.state import ApiToken
 from cloudless.coordinator.apps.core.audiences import SetHostAudience
-from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
+from cloudless.coordinator.apps.core.history import AddAppRevision
+from cloudless.coordinator.apps.definitions.state import PutApp
 from cloudless.coordinator.apps.git.state import RecordAppGit
 from cloudless.coordinator.apps.updates.state import AdvanceAppUpdate
 from cloudless.coordinator.core import commands as c

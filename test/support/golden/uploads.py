@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
+from cloudless.coordinator.apps.core.history import AddAppRevision
+from cloudless.coordinator.apps.definitions.state import PutApp
 from cloudless.coordinator.apps.offsite.state import SetOffsiteTarget
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.volumes.core.protection import OffsiteTarget

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cloudless.coordinator.apps.definitions.state import AddAppRevision, DeleteApp, PutApp
+from cloudless.coordinator.apps.core.history import AddAppRevision
+from cloudless.coordinator.apps.definitions.state import DeleteApp, PutApp
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.fsm.registry import Batch
 from cloudless.coordinator.workloads.config_maps.state import DeleteConfigMap, PutConfigMap

@@ -13,7 +13,8 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final
 
-from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
+from cloudless.coordinator.apps.core.history import AddAppRevision
+from cloudless.coordinator.apps.definitions.state import PutApp
 from cloudless.coordinator.apps.updates import advancing, starting, volumes
 from cloudless.coordinator.apps.updates.draft import STOP_REASON, Draft
 from cloudless.coordinator.core import commands

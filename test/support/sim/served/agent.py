@@ -38,7 +38,7 @@ from cloudless.testing.sim.agents import ROOMY, SimAgent
 from cloudless.testing.sim.networks import NetworkRuntime, NodeNetwork
 from cloudless.testing.sim.served import calls
 from cloudless.testing.sim.served.coordinator import dial
-from cloudless.testing.sim.served.images import ImageStore, Registry
+from cloudless.testing.sim.served.images import ONE_SHOT, ImageStore, Registry
 from cloudless.testing.sim.served.volume_files import VolumeFiles
 
 _FEATURES: Final = (
@@ -59,6 +59,12 @@ class Started(NamedTuple):
     digest: str
     mounts: dict[str, Path]
     works: bool
+
+
+def _behaviour(started: Started) -> Behaviour:
+    if started.container.image == ONE_SHOT:
+        return Behaviour(exit_after_ms=200)
+    return Behaviour() if started.works else _CRASH
 
 
 class Routes:
@@ -91,7 +97,7 @@ class ServingAgent(SimAgent):
         self.routes = Routes()
         self.pem = authority.fabric().member(NODE, self.identity, ttl_ms=30 * 86_400_000).chain_pem
         self.certificate = read_certificate(self.pem)
-        self.device.behave = lambda sandbox, *_: Behaviour() if self.started[sandbox.replica_id].works else _CRASH
+        self.device.behave = lambda sandbox, *_: _behaviour(self.started[sandbox.replica_id])
 
     def node_ports(self) -> Iterator[tuple[int, str]]:
         """The ports that it forwards, each with its address; empty: all addresses."""
@@ -182,6 +188,9 @@ class _Runtime(NetworkRuntime):
         held.view = replace(view, image_digest=digest, tag_digest=digest)
         agent.files.started(agent, sandbox.replica_id)
         return held.view
+
+    async def accepted_connections(self, replica_id: str) -> int | None:
+        return int(self._agent.started[replica_id].works or self._agent.registry.has_clients)
 
     async def _pull(self, sandbox: Sandbox, container: Container) -> str:
         if container.image == git_follower.IMAGE:  # each agent builds it

@@ -102,8 +102,8 @@ def test_a_record_of_a_newer_format_is_left_alone_and_one_without_a_format_is_re
     assert fields.pop("format") == 1
     path.write_text(json.dumps(fields))
     assert VolumeStore(store.root.parent).open("data", name="data").is_dir()
-    path.write_text(json.dumps({"format": 2}))
-    with pytest.raises(FailedPrecondition, match="has format 2, which needs a newer agent"):
+    path.write_text(json.dumps({"format": 3}))
+    with pytest.raises(FailedPrecondition, match="has format 3, which needs a newer agent"):
         VolumeStore(store.root.parent).open("data", name="data")
 
 

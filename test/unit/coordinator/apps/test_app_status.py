@@ -2,9 +2,10 @@
 
 import pytest
 
+from cloudless.coordinator.apps.core.history import AddAppRevision
 from cloudless.coordinator.apps.core.members import resources_in
 from cloudless.coordinator.apps.core.status import app_status, apps_touched
-from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
+from cloudless.coordinator.apps.definitions.state import PutApp
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.outcome import Change
 from cloudless.core.model import NodeState

@@ -2,7 +2,8 @@
 
 import pytest
 
-from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
+from cloudless.coordinator.apps.core.history import AddAppRevision
+from cloudless.coordinator.apps.definitions.state import PutApp
 from cloudless.coordinator.apps.offsite import backups
 from cloudless.coordinator.apps.offsite.state import SetOffsiteTarget
 from cloudless.coordinator.apps.restore_points import choice, plan

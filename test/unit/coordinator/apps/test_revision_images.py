@@ -10,7 +10,8 @@ from cloudless.agent.images.holds import irreplaceable
 from cloudless.agent.runtime_api import Image
 from cloudless.api.v1 import workflow_pb2
 from cloudless.api.v1.convert import to_proto
-from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp
+from cloudless.coordinator.apps.core.history import AddAppRevision
+from cloudless.coordinator.apps.definitions.state import PutApp
 from cloudless.coordinator.rpc.services.image.held_images import held_images
 from cloudless.coordinator.workflows.definitions.state import PutWorkflow
 from cloudless.core.rules.image import BUILT_REGISTRY

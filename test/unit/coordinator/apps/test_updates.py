@@ -10,8 +10,8 @@ from cloudless.api.v1 import app_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.access.quotas.state import PutQuota
 from cloudless.coordinator.access.secrets.state import DeleteSecret, PutSecret
-from cloudless.coordinator.apps.core.history import judged_history, rollback_target
-from cloudless.coordinator.apps.definitions.state import AddAppRevision, DeleteApp, PutApp
+from cloudless.coordinator.apps.core.history import AddAppRevision, judged_history, rollback_target
+from cloudless.coordinator.apps.definitions.state import DeleteApp, PutApp
 from cloudless.coordinator.apps.updates import advancing, starting, way_back
 from cloudless.coordinator.apps.updates.draft import Draft
 from cloudless.coordinator.apps.updates.plan import Answer, plan, question_of

@@ -586,7 +586,7 @@ def test_drain_reports_replicas_that_were_not_rescheduled(ctl: Ctl, control: Con
         agent.stops = True
     control.advance(DRAIN_PATIENCE_MS)
     draining.join(60)
-    assert [(o.code, o.out) for o in outcome] == [(0, "node/n1 draining\nnode/n1 drained, replicas moved: 2\n")]
+    assert [(o.code, o.out) for o in outcome] == [(1, "node/n1 draining\nnode/n1 drained, replicas moved: 2\n")]
     assert outcome[0].err == (
         "warning: stopped and not rescheduled: default/web (1); they start when a node has capacity\n"
     )

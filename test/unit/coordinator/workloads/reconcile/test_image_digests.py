@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from cloudless.coordinator.apps.definitions.state import AddAppRevision, PutApp, RecordPulledImages
+from cloudless.coordinator.apps.core.history import AddAppRevision
+from cloudless.coordinator.apps.definitions.state import PutApp, RecordPulledImages
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.workloads.core.assignments import assignments_for, nodes_to_notify

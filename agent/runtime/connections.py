@@ -1,0 +1,35 @@
+"""Counts the TCP connections that a replica has accepted, so that the coordinator knows whether it had clients."""
+
+import asyncio
+from pathlib import Path
+from typing import Final, Protocol, runtime_checkable
+
+from cloudless.agent.network import namespaces
+from cloudless.core.rules import security
+from cloudless.core.spec import WorkloadSpec, all_containers
+
+_WITH_HOST_STACK: Final = ("", "runc", "crun", "gvisor")  # runtime classes; a virtual machine has its own counters
+
+
+@runtime_checkable
+class CountsConnections(Protocol):
+    async def accepted_connections(self, replica_id: str) -> int | None:
+        """Counts those of all runs of the replica's containers since its sandbox was made. None: unknown."""
+        ...
+
+
+async def accepted_by(runtime: object, replica_id: str, spec: WorkloadSpec) -> int | None:
+    contexts = (security.merged(spec.security_context, each.security_context) for each in all_containers(spec))
+    is_countable = all(context.runtime_class_name in _WITH_HOST_STACK for context in contexts)
+    return (
+        await runtime.accepted_connections(replica_id)
+        if is_countable and isinstance(runtime, CountsConnections)
+        else None
+    )
+
+
+async def accepted_in(network_namespace: Path) -> int:
+    """Reads the kernel's counter, which covers IPv4 and IPv6. Raises OSError."""
+    text = await asyncio.to_thread(namespaces.inside, network_namespace, Path("/proc/thread-self/net/snmp").read_text)
+    names, values = (line.split() for line in text.splitlines() if line.startswith("Tcp:"))
+    return int(values[names.index("PassiveOpens")])
