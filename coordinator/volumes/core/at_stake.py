@@ -92,7 +92,8 @@ def ended(before: State, after: State) -> list[Replica]:
             return False
         generation = after.workloads[key].generation
         outdated = generation not in (before.workloads[key].generation, later.generation)
-        return outdated or (after.nodes[replica.node_id].draining and not before.nodes[replica.node_id].draining)
+        node = after.nodes.get(replica.node_id)  # a finished replica outlives its node
+        return outdated or (node is not None and node.draining and not before.nodes[node.id].draining)
 
     return [replica for _, replica in sorted(before.replicas.items()) if has_started(replica) and ends(replica)]
 

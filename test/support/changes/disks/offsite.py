@@ -16,8 +16,9 @@ from cloudless.api.v1.convert import to_proto
 from cloudless.backups.protection.report import backup_status
 from cloudless.backups.repository import app_copies, catalog, points
 from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.apps.core.history import AddAppRevision
 from cloudless.coordinator.apps.definitions import contents
-from cloudless.coordinator.apps.definitions.state import AddAppRevision, DeleteApp, PutApp
+from cloudless.coordinator.apps.definitions.state import DeleteApp, PutApp
 from cloudless.coordinator.apps.offsite import api, read_back, saving
 from cloudless.coordinator.apps.offsite.state import SetOffsiteTarget
 from cloudless.coordinator.apps.restore_points import choice, plan

@@ -347,19 +347,23 @@ def _upload(mounter: Mounter, mount: Mount, project: Project, place: _Place, con
     if not is_small or project.workstation.volume_content is not None:
         at, owner = f"{scope_of(mount.at).file}:{mount.at[0]}", None if mount.read_only else uploads.user_ids(mounter)
         upload = VolumeUpload(at, "", _name(project, place), place.path, holds, is_small, owner)
-        project.uploads.append(replace(upload, unfetched=content.unfetched))
+        is_followed = place.path not in project.stated and not content.is_unreadable
+        project.uploads.append(replace(upload, unfetched=content.unfetched, is_followed=is_followed))
 
 
 def _report_outcome(
     mounter: Mounter, mount: Mount, project: Project, place: _Place, content: Content, holds: Holds
 ) -> None:
-    """Reports what a local path becomes: a warning if a guess leaves its files ignored from now on, else a note."""
+    """Reports what a local path becomes: a warning if it is unreadable, so that edits cannot follow, else a note."""
     name, shown = _name(project, place), project.shown(place.path)
     is_stated, level = place.path in project.stated, Level.NOTE
     why = f" because {content.sign}" if holds is Holds.DATA and content.sign and not is_stated else ""
     if holds in _CHOICES:
         one, several, purpose, other = _CHOICES[holds]
-        one, level = one.format(why), Level.WARNING if holds is Holds.DATA and not is_stated else Level.NOTE
+        if holds is Holds.DATA and not is_stated and not content.is_unreadable:
+            one, several = f"; it is imported{{}}{_MERGED}", f"; they are imported{_MERGED}"
+            purpose, other = "to ignore it after that", "data"
+        one, level = one.format(why), Level.WARNING if content.is_unreadable and not is_stated else Level.NOTE
         remedy = f"{purpose}, add x-cloudless: {{{other}: [{mount.target}]}} to the service"
         remedies = (
             f"{purpose.replace(' it ', ' one ')}, add x-cloudless: {{{other}: [PATH IN THE CONTAINER]}} to the service"
