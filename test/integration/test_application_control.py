@@ -211,7 +211,9 @@ def test_plan_drain_simulate_and_remove_name_a_persistent_volume(fabric: LocalFa
     assert stakes("simulate", "--drop-node", "n1") == [("rows", "unavailable", ["db"], 32 * 2**20)]
     assert "1Gi for volumes, 32Mi reserved" in fabric.ctl("describe", "node", "n1").stdout
 
-    (drained,) = as_json(fabric, "drain", "n1")["nodes"]
+    result = fabric.ctl("drain", "n1", "-o", "json", check=False)
+    assert result.returncode == 1, "the database has no replacement"
+    (drained,) = json.loads(result.stdout)["nodes"]
     assert drained["stopped"] == [{"namespace": "default", "workload": "db", "replicas": 1, "pinned": True}]
     assert (drained["moved"], [volume["name"] for volume in drained["volumes"]]) == (0, ["rows"])
     refused = fabric.ctl("node", "remove", "n1", "--force", check=False)

@@ -6,6 +6,7 @@ import shutil
 
 import pytest
 
+from cloudless.core.syntax.labels import BEFORE_UPLOAD
 from cloudless.resources.volumesnapshot.model import VolumeSnapshot
 from cloudless.testing.changes.entry_points import apply, compose_up, console, git
 from cloudless.testing.changes.project import Form, Project
@@ -57,13 +58,13 @@ def begin(project, through):
 
 
 def snapshots(project):
-    return project.client.resources(VolumeSnapshot).list()
+    return [each for each in project.client.resources(VolumeSnapshot).list() if BEFORE_UPLOAD in each.metadata.labels]
 
 
 def assert_a_snapshot_undoes(project, through):
     assert deploy(project, through, a="second", b="second") == ["second", "the application's"]
     (taken,) = snapshots(project)
-    assert taken.metadata.labels == {"compose.cloudless.dev/before-upload": "replacement"}
+    assert taken.metadata.labels[BEFORE_UPLOAD] == "replacement"
     assert project.ctl("volume", "clone", taken.metadata.name, "copy", "--node", project.stage.nodes[0]).ok
     assert project.ctl("cp", "volume/copy:/", str(project.directory / "copy")).ok
     assert (project.directory / "copy/a").read_text() == "first"

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Final
 
 from cloudless.coordinator.apps.updates import health, retention, volumes
@@ -14,6 +15,7 @@ from cloudless.coordinator.volumes.core.snapshots import is_usable, own_snapshot
 from cloudless.coordinator.volumes.core.writers import writable
 from cloudless.coordinator.volumes.snapshots.captures import free_name
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot, FailVolumeSnapshot, PutVolumeSnapshot
+from cloudless.coordinator.workloads.core.preparation import uploads_at_stake
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.coordinator.workloads.core.records.rollouts import revision_of
 from cloudless.core.model import Preparation, WorkloadRecord
@@ -79,6 +81,12 @@ class RevisionSnapshots:
     def brings_images(self) -> bool:
         """Returns False if only settings change."""
         return any(preparation_of(member).step not in (SAVING, RESTARTING) for member in self._members)
+
+    @cached_property
+    def uploaded(self) -> frozenset[str]:
+        """Returns the volumes in which new settings may replace files that no revision has."""
+        uploads = (upload for member in self._members for upload in uploads_at_stake(self._state, member))
+        return frozenset(() if self.brings_images else (upload.volume.metadata.name for upload in uploads))
 
     @property
     def purpose(self) -> str:
@@ -162,6 +170,8 @@ class RevisionSnapshots:
         if not (ahead or app.history[:-1]) and self._is_first_start() and any(v.failed for v in volume.status.left_by):
             purpose = volumes.INTERIM
         labels = {volumes.OF_APP: app.metadata.name or self._members[0].metadata.name, volumes.PURPOSE: purpose}
+        if not ahead and volume.metadata.name in self.uploaded:
+            labels[BEFORE_UPLOAD] = retention.REPLACEMENT
         if ahead or not any(map(self._is_of_revision, self._members)):
             return replace(metadata, labels=labels)
         held = (record for record in self._group if record.preparation is not None and not record.preparation.serves)
@@ -209,9 +219,10 @@ def taken_before(state: State, app: App, number: int, volume: PersistentVolume) 
     it."""
     wanted = {volumes.OF_APP: app.metadata.name, volumes.BEFORE_REVISION: str(number)}
     for snapshot in reversed(own_snapshots(state, volume)):
-        is_sound = retention.purpose_of(snapshot) in (volumes.REVISION, volumes.SETTINGS) and is_usable(snapshot)
+        is_sound = snapshot.metadata.labels.get(volumes.PURPOSE) in (volumes.REVISION, volumes.SETTINGS)
         if (
             is_sound
+            and is_usable(snapshot)
             and wanted.items() <= snapshot.metadata.labels.items()
             and snapshot.created_at_ms >= app.created_at_ms
         ):

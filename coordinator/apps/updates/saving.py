@@ -83,9 +83,9 @@ class Saving:
             return self._await_stop(health.not_stopped(self._state, running))
         to_stop = [] if self._stopped else self._to_stop()
         step = self._snapshots.plan(self._index, self._deadlines, ahead=bool(to_stop))
-        if step.waiting and not (step.missed and self._stopped and self._needs_snapshots()):
+        if step.waiting and not (step.missed and self._stopped and self._needs_snapshots(step)):
             return [*step.commands, *_together(change(self._members, message=step.waiting))]
-        if step.missed and self._needs_snapshots():
+        if step.missed and self._needs_snapshots(step):
             return [*step.commands, *self._hold(self._missing(step) + self._remedy(step))]
         if to_stop and not step.missed:
             return self._stop(to_stop)
@@ -171,14 +171,17 @@ class Saving:
                 return True
         return False
 
-    def _needs_snapshots(self) -> bool:
-        """Returns whether the revision is held back without them. A way back and an edit of settings are not."""
+    def _needs_snapshots(self, step: Step) -> bool:
+        """Returns whether the revision is held back without the missed ones. A way back is not, and an edit of settings
+        only if it may replace files."""
         if self._app is not None and self._app.current.returns_to:
             return False
+        if not self._snapshots.uploaded.isdisjoint(step.missed):
+            return True
         return self._snapshots.brings_images and not all(map(_returns_to_known_images, self._members))
 
     def _missing(self, step: Step) -> str:
-        new = "files" if preparation_of(self._members[0]).volumes else "image"
+        new = "files" if preparation_of(self._members[0]).volumes or self._snapshots.uploaded else "image"
         text = "; ".join(
             f"volume {name} got no snapshot before the new {new}: {why}" for name, why in step.missed.items()
         )

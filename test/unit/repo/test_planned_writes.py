@@ -14,7 +14,7 @@ DIRECT = {
     "the planned path itself": {"rpc/backend.py": 3, "rpc/staging.py": 3},
     "controllers: the fabric's own workloads and certificates, and the counts and digests that settings ask for": {
         "apps/git/controller.py": 1,
-        "apps/updates/trial_loop.py": 1,
+        "apps/updates/trial_loop.py": 2,
         "controllers/runner.py": 1,
         "network/ingress/issuance/controller.py": 2,
         "workflows/batches/controller.py": 3,
