@@ -69,6 +69,7 @@ class Replicas(Protocol):
     ready: asyncio.Event  # set once the replicas that were found at the agent's start are known
 
     def assignment(self, replica_id: str) -> Assignment | None: ...
+    def mounting(self, volume_uid: str) -> list[str]: ...
     def phase(self, replica_id: str) -> ReplicaPhase | None: ...
     def images(self) -> frozenset[str]: ...
     def address(self, replica_id: str) -> str: ...
@@ -103,16 +104,28 @@ class ChannelServer:
 
     def __post_init__(self) -> None:
         self._detached = TaskSet()  # commands that outlive their channel, until the agent stops
+        self._entered = set[str]()  # replicas whose files a user may have written, by `exec` or `cp`
 
     async def close(self) -> None:
         await cancel_all(self._detached)
 
     async def operate(self, kind: str, order: pb.OpenChannel, stream: Stream) -> int | None:
         """Does the work of one channel, and returns the exit code of an exec."""
+        self._note_entry(kind, order)
         if self.sleep is None or kind not in ("exec", "port", "copy"):
             return await self._operate(kind, order, stream)
         with self.sleep.in_use(getattr(order, kind).replica_id):
             return await self._operate(kind, order, stream)
+
+    def _note_entry(self, kind: str, order: pb.OpenChannel) -> None:
+        if kind == "exec" and not order.exec.options.signal:
+            entered = [order.exec.replica_id]
+        elif kind == "copy" and order.copy.upload and not order.copy.HasField("mirror"):
+            uid = order.copy.volume_uid
+            entered = self.replicas.mounting(uid) if uid else [order.copy.replica_id]
+        else:
+            return
+        self._entered = {*filter(self.replicas.assignment, self._entered), *entered}
 
     async def _operate(self, kind: str, order: pb.OpenChannel, stream: Stream) -> int | None:
         """Dispatches the channel to the handler of its kind, and returns an exec's exit code or `None`."""
@@ -207,7 +220,7 @@ class ChannelServer:
 
         if (assignment := self.replicas.assignment(replica_id)) is None:
             raise self._absent(replica_id)
-        count = await accepted_by(self.runtime, replica_id, assignment.spec)
+        count = 1 if replica_id in self._entered else await accepted_by(self.runtime, replica_id, assignment.spec)
         await send(stream, pb.ChannelRequest(listeners=ReplicaListeners(accepted_connections=count)))
 
     def _container(self, replica_id: str, container: str) -> str:

@@ -241,9 +241,11 @@ class RouterRuntime:
     async def processes(self, replica_id: str) -> Sequence[int]:
         return await self._holding(replica_id).processes(replica_id)
 
-    async def accepted_connections(self, replica_id: str) -> int | None:
+    async def accepted_connections(self, replica_id: str, *, with_outgoing: bool) -> int | None:
         runtime = self._holding(replica_id)
-        return await runtime.accepted_connections(replica_id) if isinstance(runtime, CountsConnections) else None
+        if not isinstance(runtime, CountsConnections):
+            return None
+        return await runtime.accepted_connections(replica_id, with_outgoing=with_outgoing)
 
     async def set_frozen(self, replica_id: str, frozen: bool) -> None:
         await self._holding(replica_id).set_frozen(replica_id, frozen)
@@ -259,9 +261,8 @@ class RouterRuntime:
     async def exec(self, request: ExecRequest) -> ExecSession:
         """Starts a command in the runtime that holds the replica, and refuses if the replica is frozen."""
         if self.is_frozen(request.replica_id):
-            raise FailedPrecondition(
-                f"replica {request.replica_id} is frozen", reason=FROZEN, remedy="wait until its device works again"
-            )
+            remedy = "if you have paused it, run `cloudlessctl compose unpause`; else wait until its device works again"
+            raise FailedPrecondition(f"replica {request.replica_id} is frozen", reason=FROZEN, remedy=remedy)
         with _redacted_errors(replica=request.replica_id):
             session = await self._holding(request.replica_id).exec(request)
         self.on_start(request.replica_id)

@@ -340,6 +340,11 @@ class Supervisor:
             return m.Held(PAUSED_BY_USER, "paused by a user", freeze=True)
         return m.Released()
 
+    def mounting(self, volume_uid: str) -> list[str]:
+        """Returns the replicas that have the persistent volume."""
+        assigned = (local.state.assignment for local in self._replicas.values())
+        return [each.replica_id for each in assigned if any(volume.uid == volume_uid for volume in each.volumes)]
+
     def assignment(self, replica_id: str) -> Assignment | None:
         """Returns the replica's assignment, or None if it is not on this node."""
         local = self._replicas.get(replica_id)

@@ -13,9 +13,9 @@ pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-fabric
 
 IMAGE = "cloudless.local/diary:test"
 SERVE = "httpd -f -p 80 -h /data"
-GOOD = f"[ -e /data/page ] || echo first >/data/page; exec {SERVE}"
+GOOD = f"grep -r bad /conf && exit 4; [ -e /data/page ] || echo first >/data/page; exec {SERVE}"
 RUINS = "echo ruined >/data/page; exit 3"
-FAILS_LATER = f"echo newer >/data/page; {SERVE} & until [ -e /tmp/fail ]; do sleep 0.1; done; exit 3"
+FAILS_LATER = f"echo newer >/data/page; {SERVE} -v 2>/data/fail & until [ -s /data/fail ]; do sleep 0.1; done; exit 3"
 
 
 class Diary:
@@ -27,12 +27,18 @@ class Diary:
 
     def up(self, script):
         web = {"image": IMAGE, "command": ["sh", "-c", script], "init": True, "volumes": ["pages:/data"]}
+        web["volumes"] += ["./conf:/conf"]
+        web["healthcheck"] = {"test": ["CMD", "pidof", "httpd"], "interval": "200ms", "retries": 100}
         services = {"web": web | {"ports": [f"127.0.0.1:{self.port}:80"]}}
         self.file.write_text(json.dumps({"name": "diary", "services": services, "volumes": {"pages": {}}}))
         return self.compose("up", "--wait", check=False)
 
     def shell(self, script):
         return self.compose("exec", "-T", "--interactive=false", "web", "sh", "-c", script, check=False).stdout
+
+    def command(self):
+        (workload,) = self.fabric.get("workloads", "diary-web")
+        return workload["spec"]["containers"][0]["args"][-1]
 
     def page(self):
         try:
@@ -45,6 +51,8 @@ class Diary:
 def diary(container_fabric, tmp_path_factory):
     directory = tmp_path_factory.mktemp("diary")
     container_fabric.ctl("image", "import", str(write_image(directory / "image.tar", IMAGE, config={})))
+    (directory / "conf").mkdir()
+    (directory / "conf/main").write_text("good\n")
     diary = Diary(container_fabric, directory)
     assert diary.up(GOOD).returncode == 0
     yield diary
@@ -58,9 +66,27 @@ def test_a_version_that_ruins_its_data_is_undone_with_the_last_write(diary):
     assert until(diary.page, bool, what="the old version") == "last\n"
 
 
-def test_data_stays_once_a_client_has_reached_the_failed_version(diary):
+def test_a_bad_edit_and_a_bad_new_file_in_a_mounted_directory_are_undone(diary):
+    conf = diary.file.parent / "conf"
+    for name in ("main", "new"):
+        (conf / name).write_text("bad\n")
+    try:
+        assert diary.up(GOOD).returncode == 1
+    finally:
+        (conf / "main").write_text("good\n")
+        (conf / "new").unlink()
+    until(diary.page, bool, what="the old version")
+    assert diary.shell("grep -r . /conf") == "/conf/main:good\n"
+
+
+@pytest.mark.parametrize("visitor", ["client", "exec"])
+def test_data_stays_once_somebody_has_reached_the_failed_version(diary, visitor):
+    until(lambda: diary.up(GOOD).returncode, lambda status: not status, what="the end of the last return")
+    diary.shell("echo older >/data/page")
     assert diary.up(FAILS_LATER).returncode == 0
-    assert until(diary.page, bool, what="the new version") == "newer\n"
-    diary.shell("touch /tmp/fail")
-    until(lambda: diary.shell("cat /proc/1/cmdline"), lambda command: "first" in command, what="the old version")
+    if visitor == "client":
+        httpx.get(f"http://127.0.0.1:{diary.port}/page", trust_env=False)
+    else:
+        diary.shell("echo now >/data/fail")
+    until(diary.command, lambda command: command == GOOD, what="the old version")
     assert until(diary.page, bool, what="its answer") == "newer\n"

@@ -6,6 +6,7 @@ import shutil
 
 import pytest
 
+from cloudless.coordinator.apps.updates.volumes import BEFORE_REVISION
 from cloudless.core.syntax.labels import BEFORE_UPLOAD
 from cloudless.resources.volumesnapshot.model import VolumeSnapshot
 from cloudless.testing.changes.entry_points import apply, compose_up, console, git
@@ -63,7 +64,7 @@ def snapshots(project):
 
 def assert_a_snapshot_undoes(project, through):
     assert deploy(project, through, a="second", b="second") == ["second", "the application's"]
-    (taken,) = snapshots(project)
+    taken = max(snapshots(project), key=lambda snapshot: snapshot.created_at_ms)
     assert taken.metadata.labels[BEFORE_UPLOAD] == "replacement"
     assert project.ctl("volume", "clone", taken.metadata.name, "copy", "--node", project.stage.nodes[0]).ok
     assert project.ctl("cp", "volume/copy:/", str(project.directory / "copy")).ok
@@ -97,7 +98,7 @@ def test_so_does_a_file_that_has_left_the_revision(project, through):
 def test_a_rollback_brings_back_a_file_of_the_revision(project, through):
     begin(project, compose_up)
     assert deploy(project, through, a="second", b="second", new="one more") == ["second", "the application's"]
-    assert snapshots(project) == []
+    assert all(BEFORE_REVISION in each.metadata.labels for each in snapshots(project)), "only its restore point"
     assert project.ctl("app", "rollback", "shop", project.timeout).ok
     assert served(project) == ["first", "the application's"]
 

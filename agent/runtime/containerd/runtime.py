@@ -353,10 +353,10 @@ class ContainerdRuntime:
         pids = [view.pid for view in await self._containers.of(replica_id) if view.pid]
         return [root for pid in pids for root in process_trees.container_roots(pid)]
 
-    async def accepted_connections(self, replica_id: str) -> int | None:
+    async def accepted_connections(self, replica_id: str, *, with_outgoing: bool) -> int | None:
         try:
             network = self._sandboxes.network_namespace(replica_id)
-            return await accepted_in(network) if network else None
+            return await accepted_in(network, with_outgoing=with_outgoing) if network else None
         except KeyError, OSError:  # its sandbox is gone
             return None
 

@@ -11,6 +11,7 @@ from cloudless.api.v1 import app_pb2 as pb
 from cloudless.api.v1.convert import from_proto
 from cloudless.changes.finding import Finding
 from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.apps.core.history import find_app
 from cloudless.coordinator.apps.definitions import contents
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.staging import Stage
@@ -22,19 +23,22 @@ from cloudless.core.spec import WorkloadSpec
 from cloudless.core.syntax.labels import BIND_DIRECTORY, COMPOSE_CONTENT, COMPOSE_INCOMPLETE
 from cloudless.deploy.mounted_files import comparison, new_differences
 from cloudless.errors import CloudlessError, FailedPrecondition
-from cloudless.resources.app.model import HEALTHY, App, AppStatus
+from cloudless.resources.app.model import FAILED, HEALTHY, App, AppStatus
 from cloudless.resources.volume import differences
 from cloudless.resources.volume.model import PersistentVolume
 
 
 def add_deletions(stage: Stage, app: App, puts: Iterable[Any], content: pb.AppContent, *, is_commit: bool) -> None:
-    """Lists in these workloads the files that the app's last commit had, and that `content` lacks."""
+    """Lists in these workloads the files that `content` lacks, and that the app's last commit had, or the failed
+    revision that a rollback leaves."""
     state, namespace = stage.before, app.metadata.namespace
     tracked = _paths_of_last_commit(state, Envelope.of(stage.backend.keyring), app)
+    leaves_failure = not is_commit and find_app(stage.state, namespace, app.metadata.name).current.outcome == FAILED
     notes = {resource.volume.metadata.name: resource.volume.metadata.annotations for resource in content.resources}
     for put in puts:
         record = state.workloads.get((namespace, put.metadata.name))
-        deployed = {copy.name: copy.deleted for copy in copied_files(record.spec)} if record else {}
+        copies = copied_files(record.spec) if record else ()
+        deployed = {copy.name: {*copy.deleted, *(copy.paths if leaves_failure else ())} for copy in copies}
         paths = {copy.name: copy.paths for copy in copied_files(from_proto(put.spec, WorkloadSpec))}
         for volume in (volume for volume in put.spec.volumes if volume.name.startswith(BIND_DIRECTORY)):
             noted: Mapping[str, str] = notes.get(volume.persistent.name, {})

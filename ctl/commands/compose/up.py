@@ -206,7 +206,7 @@ def up(
         if wait:
             check = partial(started.check_health, app)
             waiting.available(app, keys, timeout_ms=timeout_ms, done=available.append, check=check)
-    if not wait and answer.changed != "unchanged":
+    if answer.changed != "unchanged":
         trial.watch_start()
     for workload in (workload for workload in available if workload.metadata.name not in were_available):
         waiting.print_available(app, workload)

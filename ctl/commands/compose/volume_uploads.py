@@ -289,7 +289,10 @@ class _Uploads:
         plan = mirror.plan(
             target, listing, upload.directory, deletes=upload.holds is Holds.SETTINGS, asks_git=upload.is_mirrored
         )
-        changes, snapshot = plan.changes, self._snapshot_before(upload, plan, volume)
+        # The new revision replaces these itself, after its restore point, which must have the earlier versions.
+        deferred = self._carried(upload).intersection(plan.replaced) if plan.replaced else set()
+        changes = [(name, item) for name, item in plan.changes if name not in deferred]
+        snapshot = self._snapshot_before(upload, plan, volume)
         changed = [name for name, _ in changes]  # any of them may be lost, unless the node says otherwise
         try:
             if upload.holds is Holds.UNRECORDED and not is_new:  # a database may be running, so it waits for `copyFrom`

@@ -189,7 +189,7 @@ class _Runtime(NetworkRuntime):
         agent.files.started(agent, sandbox.replica_id)
         return held.view
 
-    async def accepted_connections(self, replica_id: str) -> int | None:
+    async def accepted_connections(self, replica_id: str, *, with_outgoing: bool) -> int | None:
         return int(self._agent.started[replica_id].works or self._agent.registry.has_clients)
 
     async def _pull(self, sandbox: Sandbox, container: Container) -> str:
