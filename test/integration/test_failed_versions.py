@@ -15,7 +15,7 @@ IMAGE = "cloudless.local/diary:test"
 SERVE = "httpd -f -p 80 -h /data"
 GOOD = f"grep -r bad /conf && exit 4; [ -e /data/page ] || echo first >/data/page; exec {SERVE}"
 RUINS = "echo ruined >/data/page; exit 3"
-FAILS_LATER = f"echo newer >/data/page; {SERVE} -v 2>/data/fail & until [ -s /data/fail ]; do sleep 0.1; done; exit 3"
+FAILS_LATER = f"echo newer >/data/page; {SERVE} -v 2>/fail & until [ -s /fail ]; do sleep 0.1; done; exit 3"
 
 
 class Diary:
@@ -87,6 +87,6 @@ def test_data_stays_once_somebody_has_reached_the_failed_version(diary, visitor)
     if visitor == "client":
         httpx.get(f"http://127.0.0.1:{diary.port}/page", trust_env=False)
     else:
-        diary.shell("echo now >/data/fail")
+        diary.shell("echo now >/fail")
     until(diary.command, lambda command: command == GOOD, what="the old version")
     assert until(diary.page, bool, what="its answer") == "newer\n"

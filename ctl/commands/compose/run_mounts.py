@@ -125,23 +125,30 @@ class LocalCopies:
                 fetched = Path(scratch, "fetched")
                 code = transfer.download(self._app, source, str(fetched), container=self._container) or code
                 try:
-                    self._put_back(fetched, mount.local)
+                    code = code if self._put_back(fetched, mount.local) else 1
                 except OSError as error:
                     raise FailedPrecondition(f"-v: {error.filename}: {error.strerror}", reason="CannotWrite") from None
         return code
 
-    def _put_back(self, fetched: Path, local: Path) -> None:
+    def _put_back(self, fetched: Path, local: Path) -> bool:
+        """Returns whether every changed file is in its place."""
+        is_whole = True
         for path in _files(fetched):
             place = local / path.relative_to(fetched)
             if self._sent.get(place) == _stamp(path):
                 continue
             if place != local and not place.parent.resolve().is_relative_to(local):
                 self._app.note(f"warning: not copied: {place} is behind a link that leaves {local}")
+                is_whole = False
                 continue
+            if os.path.lexists(place) and _stamp(place) != self._sent.get(place):
+                edited, place, is_whole = place, place.with_name(f"{place.name}.{self._replica_id}"), False
+                self._app.note(f"warning: {edited} has changed here meanwhile, so the command's version is {place}")
             place.parent.mkdir(parents=True, exist_ok=True)
             partial = place.with_name(f".{place.name}.cloudless-partial")
             shutil.move(path, partial)
             partial.replace(place)
+        return is_whole
 
 
 def _files(root: Path) -> Iterator[Path]:
