@@ -43,7 +43,10 @@ def compose(container_fabric: LocalFabric, tmp_path_factory: pytest.TempPathFact
     container_fabric.ctl("image", "import", str(write_image(project.directory / "image.tar", IMAGE, config={})))
     (project.directory / "app.ini").write_text("first\n")
     ticker = {"image": IMAGE, "command": ["sh", "-c", TICK], "volumes": ["data:/data", "./app.ini:/etc/app.ini"]}
-    document = {"name": "tools", "services": {"ticker": ticker | {"restart": "always"}}, "volumes": {"data": {}}}
+    (project.directory / "password").write_text("first password")
+    services = {"ticker": ticker | {"restart": "always", "secrets": ["password"]}}
+    secrets = {"password": {"file": "./password"}}
+    document = {"name": "tools", "services": services, "volumes": {"data": {}}, "secrets": secrets}
     (project.directory / "compose.yaml").write_text(json.dumps(document))
     project("up", "-d")
     yield project
@@ -81,6 +84,17 @@ def test_logs_end_at_the_given_time(compose: Project) -> None:
 def test_a_mounted_file_is_writable(compose: Project) -> None:
     script = "echo second >>/etc/app.ini; cat /etc/app.ini"
     assert compose("exec", "-T", "--interactive=false", "ticker", "sh", "-c", script).stdout == "first\nsecond\n"
+
+
+def test_a_new_secret_leaves_the_containers_own_files(compose: Project) -> None:
+    def shell(script: str) -> str:
+        return compose("exec", "-T", "--interactive=false", "ticker", "sh", "-c", script, check=False).stdout
+
+    shell("echo kept >/own")
+    (compose.directory / "password").write_text("second password")
+    compose("up", "--wait")
+    until(lambda: shell("cat /run/secrets/password"), lambda text: "second" in text, what="the new secret")
+    assert shell("cat /own") == "kept\n"
 
 
 def test_run_starts_no_second_server_on_a_volume(compose: Project) -> None:

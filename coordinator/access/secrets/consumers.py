@@ -9,6 +9,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.workloads.core.generations import announce_rollout, next_generation
 from cloudless.coordinator.workloads.core.image_digests import digests_of
+from cloudless.coordinator.workloads.core.kept_files import ROTATION_CAUSE
 from cloudless.core.containers.references import secret_names
 from cloudless.core.replacing import replace
 from cloudless.core.secret import Secret
@@ -48,7 +49,7 @@ def restart(t: Transition, secret: Secret) -> None:
             continue
         # Skip workloads outside the audiences: their new replicas could not start.
         if not record.deleting and name in secret_names(record.spec) and admits(secret, workload):
-            cause = f"secret {name} has version {secret.version}"
+            cause = f"{ROTATION_CAUSE}{name} has version {secret.version}"
             updated = replace(record, updated_at_ms=t.now_ms)
             t.put_workload(next_generation(t, updated, record.spec, image_digests=digests_of(record), cause=cause))
             announce_rollout(t, record.metadata, record.generation + 1)

@@ -25,6 +25,7 @@ from cloudless.core.translated.config_digest import KUBERNETES_KIND
 from cloudless.core.translated.image_volumes import DECLINED
 
 DELETED: Final = "Deleted"  # the stop reason of a replica that a user has deleted, with its files
+ROTATION_CAUSE: Final = "secret "  # begins the cause of a generation that a new version of a secret has started
 _OF_UPLOADS: Final = ".compose.cloudless.dev/"  # in the keys of the annotations that follow mounted files
 
 
@@ -75,12 +76,14 @@ def suits(record: WorkloadRecord, files: KeptFiles, *, generation: int, ordinal:
 
 
 def _changes_only_uploads(before: WorkloadRevision, after: WorkloadRevision) -> bool:
-    """Returns whether only mounted files differ, whose edit gives no new container in Docker. A generation in which
-    nothing differs was asked for to get new containers."""
+    """Returns whether only mounted files or secrets differ, whose edit gives no new container in Docker. A generation
+    in which nothing differs was asked for to get new containers."""
     if rollouts.images_differ(before.image_digests, after.image_digests):
         return False
     old, new = template_of(before.spec), template_of(after.spec)
-    return old != new and _without_uploads(old) == _without_uploads(new)
+    return (old != new or after.change_cause.startswith(ROTATION_CAUSE)) and _without_uploads(old) == _without_uploads(
+        new
+    )
 
 
 def _without_uploads(spec: WorkloadSpec) -> WorkloadSpec:
