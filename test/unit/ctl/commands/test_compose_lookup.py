@@ -72,7 +72,7 @@ def test_each_flag_is_one_of_compose(ctl: Ctl, name: str) -> None:
         ("", "--erase-data"),
         ("-o", "--format"),
     }
-    own |= {("", "--import-data"), ("", "--with-registry-auth"), ("", "--read-with"), ("", "--allow-wider")}
+    own |= {("", "--import-data"), ("", "--with-registry-auth"), ("", "--read-with"), ("", "--keep-failed")}
     ours = flags(ctl("compose", *name.split(), "--help").out) - own
     assert ours
     assert ours - flags(real(*name.split(), "--help")) == set()

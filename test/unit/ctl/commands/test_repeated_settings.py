@@ -107,9 +107,10 @@ def test_a_repeat_changes_only_what_its_flags_name(run, case):
 
 
 @pytest.mark.parametrize("create", ["secret create generic", "configmap create"])
-def test_new_values_name_the_keys_that_they_drop(run, create):
+def test_new_values_name_the_keys_that_they_keep_or_drop(run, create):
     run(f"{create} db --from-env-file -", stdin="USER=a\nPASSWORD=b\n")
-    assert "USER" in run(f"{create} db --from-env-file -", stdin="PASSWORD=c\n").err
+    assert "it keeps USER" in run(f"{create} db --from-env-file -", stdin="PASSWORD=c\n").out
+    assert "no longer has USER" in run(f"{create} db --from-env-file - --replace", stdin="PASSWORD=d\n").out
 
 
 def test_a_new_token_does_not_drop_its_username_unasked(run, ctl):

@@ -19,9 +19,8 @@ def test_a_crash_loop_is_reported_once_while_waiting(monkeypatch):
     monkeypatch.setattr(changes.waiting, "available", available)
     item = app_pb2.App(metadata={"name": "store"}, history=[{"members": [{"kind": "Workload", "name": "web"}]}])
     notes = []
-    changes.await_workloads(
-        SimpleNamespace(fabric=SimpleNamespace(listed=lambda *_: ()), note=notes.append), item, timeout_ms=1
-    )
+    fabric, clock = SimpleNamespace(listed=lambda *_: ()), SimpleNamespace(monotonic_ms=lambda: 0)
+    changes.await_workloads(SimpleNamespace(fabric=fabric, clock=clock, note=notes.append), item, timeout_ms=1)
     assert notes == [
         "waiting for workload/web: exit 1; see `cloudlessctl describe workload web -n shop`",
         "app/store is ready",

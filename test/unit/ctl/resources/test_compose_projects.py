@@ -196,7 +196,9 @@ def mounting(*mounts: str, service: str = "db") -> bytes:
 )
 def test_an_edit_that_leaves_a_volume_behind_names_it(ctl: Ctl, before: list[str], after: list[str], left: str) -> None:
     assert ctl("apply", "-f", "-", stdin=mounting(*before)).code == 0
-    outcome = ctl("apply", "-f", "-", stdin=mounting(*after))
+    is_replaced = bool(left) and any(mount.endswith(":/data") for mount in after)
+    assert ctl("apply", "-f", "-", "--dry-run=server", stdin=mounting(*after)).code == int(is_replaced)
+    outcome = ctl("apply", "-f", "-", *["--erase-data"] * is_replaced, stdin=mounting(*after))
     assert (outcome.code, f"{left}, which has the data of /data" in outcome.err) == (0, bool(left)), outcome.err
     assert "no longer mounts" not in ctl("apply", "-f", "-", stdin=mounting(*after)).err
 
@@ -217,6 +219,9 @@ def test_a_renamed_service_is_reported_to_run_twice(ctl: Ctl, mount: str, comman
     assert ctl("apply", "-f", "-", stdin=mounting(mount)).code == 0
     renamed = mounting(mount, service="postgres").replace(b'"image"', command + b'"image"')
     outcome = ctl("apply", "-f", "-", stdin=renamed)
+    if not command:  # it would start without its data
+        assert (outcome.code, "{external: true, name: " in outcome.err) == (1, True), outcome.err
+        outcome = ctl("apply", "-f", "-", "--erase-data", stdin=renamed)
     assert (outcome.code, effect in outcome.err) == (0, True), outcome.err
     assert "cloudlessctl -n default delete workload/db service/db" in outcome.err
     assert effect not in ctl("apply", "-f", "-", stdin=renamed).err

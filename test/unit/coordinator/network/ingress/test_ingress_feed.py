@@ -176,7 +176,7 @@ def test_a_node_behind_nat_has_the_public_address_of_the_coordinator_beside_it(a
 
 
 async def test_the_status_says_why_a_name_does_not_work(coordinator, ctl):
-    assert "no node is labelled for ingress" in await ctl("apply -f - --wait", ingress("port: http"))
+    assert "no node is labelled for ingress" in await ctl("apply -f - --wait", ingress("port: http"), code=1)
     credentials = await coordinator.node("vps")
     await label(coordinator, "vps")
     async with connected(coordinator, credentials) as vps, coordinator.channel() as channel:
@@ -375,7 +375,7 @@ async def test_wait_says_serves_only_after_the_backend_has_answered(coordinator,
     await report("BackendFailing", failures=[failure | {"endpoint_failing_s": 60, "backend_failing_s": 60}])
     cause = "service web speaks https on port 80, but the route uses http"
     for line in (f"app apply site -f {file} --wait", "get problems -o wide", "get apps -o json"):
-        assert cause in (shown := await ctl(line)), line
+        assert cause in (shown := await ctl(line, code=int("--wait" in line))), line
         assert "is ready" not in shown
     assert "Degraded" in await ctl("get apps")
     async with AsyncClient.from_context(config_file=coordinator.admin_context) as client:

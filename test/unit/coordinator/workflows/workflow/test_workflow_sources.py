@@ -46,7 +46,7 @@ def test_only_a_change_of_what_was_read_makes_a_workflow_stale(ctl, control, tmp
     def store(kind, name, values):
         (tmp_path / "values").write_text(values)
         create = ("secret", "create", "generic") if kind == "secret" else ("configmap", "create")
-        assert ctl(*create, name, "--from-env-file", str(tmp_path / "values")).code == 0
+        assert ctl(*create, name, "--replace", "--from-env-file", str(tmp_path / "values")).code == 0
 
     store("secret", "airflow-variables", "clients=north\ntoken=one")
     secret = control.first.store.snapshot.state.table(SecretRecord)["default", "airflow-variables"].secret
