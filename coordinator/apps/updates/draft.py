@@ -20,6 +20,7 @@ from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadli
 from cloudless.coordinator.workloads.core.records.rollouts import images_differ
 from cloudless.coordinator.workloads.core.records.runs import is_unfinished
 from cloudless.core.model import Event, Severity, WorkloadRecord
+from cloudless.core.policy import Admission, Policy
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.labels import COMPOSE_ONE_OFF
 from cloudless.errors import CloudlessError
@@ -181,10 +182,11 @@ class Draft:
     def switch(self, revision: AppRevision, digests: Mapping[str, Mapping[str, str]]) -> None:
         """Adds a revision that differs from the current one only in the `digests` of these workloads."""
         self._revision.append(AddAppRevision(self.namespace, self.name, revision))
+        admission = Admission(self.state.epoch(Policy))  # the specs stay, and were judged when their tags were resolved
         for name, wanted in digests.items():
             if (record := self.records.get(name)) is not None and images_differ(digests_of(record), wanted):
                 merged = {**digests_of(record), **used_by(record.spec, wanted)}
-                self._revision.append(PutWorkload(record.metadata, record.spec, record.revision, image_digests=merged))
+                self._revision.append(PutWorkload(record.metadata, record.spec, record.revision, admission, merged))
 
     def mark_rolled_back(self, workloads: Iterable[str]) -> None:
         self._advance = replace(self._advance, rolled_back=tuple(name for name in workloads if name in self.records))

@@ -120,7 +120,7 @@ def remove(app: App, project: Project, workloads: Sequence[Any], *, only_built: 
     names = {container.image for workload in workloads for container in workload.spec.containers}
     names |= {f"{tag}@{digest}" for workload in workloads for tag, digest in workload.image_digests.items()}
     references = sorted(name for name in names if name.startswith(f"{BUILT_REGISTRY}/") or not only_built)
-    code = 0
+    code, has_removed = 0, False
     for node in ready_nodes(app) if references else ():
         # With this age, a coordinator that does not know `references` removes nothing.
         request = control_pb2.PruneImagesRequest(node_id=node, unused_for_ms=EVER_MS, references=references)
@@ -131,4 +131,8 @@ def remove(app: App, project: Project, workloads: Sequence[Any], *, only_built: 
             code = app.note_error(error, f"node/{node}: {error.message}")
         else:
             app.print_lines(f"node/{node}: removed {image.reference}" for image in removed)
+            has_removed |= bool(removed)
+    if not (has_removed or code):
+        why = "other workloads or revisions need them" if references else "no service with such an image was deployed"
+        app.note(f"note: no image was removed, because {why}")
     return code

@@ -8,6 +8,7 @@ import pytest
 
 from cloudless.api.v1 import app_pb2
 from cloudless.api.v1.convert import to_proto
+from cloudless.coordinator.access.policies.state import PutPolicy
 from cloudless.coordinator.access.quotas.state import PutQuota
 from cloudless.coordinator.access.secrets.state import DeleteSecret, PutSecret
 from cloudless.coordinator.apps.core.history import AddAppRevision, judged_history, rollback_target
@@ -27,6 +28,7 @@ from cloudless.coordinator.workloads.core.image_digests import digests_of, diges
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.core import spec as s
 from cloudless.core.model import ContainerStatus, Feature, NodeState, ReplicaPhase, ReplicaStatus
+from cloudless.core.policy import PolicyEffect, PolicyRule, PolicySpec
 from cloudless.core.replacing import replace
 from cloudless.core.secret import SealedData, Secret, SecretEntry
 from cloudless.core.service import ServicePort, ServiceSpec
@@ -198,6 +200,15 @@ def test_an_update_succeeds_once_it_has_settled_and_keeps_the_old_data():
     assert shop.app.current.images == {"db:1": OLD, "web:1": NEW}
     assert shop.saved() == {"files.before": "old", "rows.before": "old"}
     assert (shop.app.update.available, shop.reasons()) == ((), [])
+
+
+def test_an_update_and_its_way_back_work_in_a_fabric_with_a_policy():
+    shop = Shop()
+    shop.do(PutPolicy(s.Metadata("all", "other"), PolicySpec(rules=(PolicyRule("all", PolicyEffect.ALLOW),))))
+    shop.migrate()
+    shop.fail()
+    shop.advance(SETTLE_MS)
+    assert (shop.last.phase, shop.running()) == (Phase.ROLLED_BACK, [OLD])
 
 
 def test_the_snapshots_wait_for_the_last_writer_and_nothing_else_stops():
