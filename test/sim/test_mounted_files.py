@@ -82,9 +82,10 @@ def test_a_difference_is_named_until_it_is_settled(project, through, side):
     assert is_named(project)
     assert "volume settle" not in through(project).said
 
+    earlier = len(project.client.resources(VolumeSnapshot).list())
     settle(project, side)
     assert seen(project) == ("closed" if side == "source" else "open, dark")
-    assert len(project.client.resources(VolumeSnapshot).list()) == (side == "source")
+    assert len(project.client.resources(VolumeSnapshot).list()) - earlier == (side == "source")
     assert not is_named(project)
     assert "volume settle" not in through(project).said
 

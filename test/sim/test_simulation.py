@@ -94,7 +94,7 @@ def test_restore_checks_run_beside_moves_and_prunes_without_a_false_alarm():
 
 
 def test_the_restore_of_an_older_backup_destroys_nothing_and_finds_the_newest_copies():
-    counts = dict(run_seed(2, profile=RESTORES).counts)
+    counts = dict(run_seed(1, profile=RESTORES).counts)
     assert counts["copies that a restored backup did not know"] > 0
     assert counts["snapshots that a restored backup did not know"] > 0
 

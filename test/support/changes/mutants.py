@@ -59,6 +59,7 @@ OF_PROPERTIES: Final = (
         (
             ("coordinator.apps.definitions.domain_targets:_successor", "len(alike) == 1", "False"),
             ("changes.backends:findings", "if not written:", "if True:"),
+            ("changes.data:_has_successor", "return any(", "return False and any("),
         ),
         first=2900,
     ),

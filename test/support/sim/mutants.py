@@ -337,8 +337,8 @@ MUTANTS: Final = (
     Mutant(
         "a prune keeps only the newest snapshot",
         "was pruned",
-        "coordinator.volumes.core.tasks:tasks_of",
-        (("stored_in(state, name))", "stored_in(state, name)[-1:])"),),
+        "coordinator.volumes.core.tasks:_kept_in",
+        (("repository.metadata.name)}", "repository.metadata.name)[-1:]}"),),
         profile=MOVES,
     ),
     Mutant(

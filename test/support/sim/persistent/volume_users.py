@@ -11,6 +11,7 @@ import random
 from collections.abc import Iterator
 from typing import Final
 
+from cloudless.coordinator.apps.updates.revision_snapshots import SKIP
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.persistent.state import DeleteVolume, PutVolume
@@ -137,11 +138,17 @@ class VolumeUsers:
         for name in _VOLUMES:
             if (NAMESPACE, name) not in volumes:
                 yield PutVolume(s.Metadata(name, NAMESPACE))
+        held = [record.preparation.message for record in _records(state) if record.preparation]
         for key in sorted(volumes):
             status = volumes[key].status
             lost = status.phase is VolumePhase.LOST and self._world.volumes.is_gone(status.uid)
             if status.phase is VolumePhase.UNCLAIMED or lost:
                 yield DeleteVolume(*key)
+            elif any(f"volume {key[1]} got no snapshot" in text for text in held):
+                metadata = volumes[key].metadata
+                yield PutVolume(
+                    replace(metadata, annotations={**metadata.annotations, SKIP: "false"}), volumes[key].spec
+                )
         for record in _records(state):
             name, spec = record.metadata.name, record.spec
             if record.rollout is not None and record.rollout.paused:
@@ -164,7 +171,8 @@ class VolumeUsers:
             found = [(r.ordinal, r.generation, r.status.phase, r.stopping) for r in replicas]
             numbers = range(spec.replicas) if spec.ordinals else [None] * spec.replicas
             if found != [(number, record.generation, ReplicaPhase.READY, False) for number in numbers]:
-                return f"{name} wants {spec.replicas} of generation {record.generation}, and has {found}"
+                held = f"; {record.preparation}" if record.preparation else ""
+                return f"{name} wants {spec.replicas} of generation {record.generation}, and has {found}{held}"
             if spec.replicas and (record.rollout is None or not rollouts.is_complete(record.rollout)):
                 return f"the rollout of {name} is {record.rollout}"
         deleting = [key[1] for key, record in state.workloads.items() if record.deleting]
