@@ -44,7 +44,7 @@ MORE_GOLDEN_LOGS = {
     "Service": ("node_ports",),
     "ServiceAccount": ("console_sessions",),
     "Volume": ("thin_volumes",),
-    "VolumeSnapshot": ("snapshot_imports", "standbys", "kinds.snapshotschedules", "schema_18", "read_back"),
+    "VolumeSnapshot": ("snapshot_imports", "standbys", "kinds.snapshotschedules", "schema_18", "read_back", "uploads"),
 }
 # Released without a watch RPC. The store's watch, which such an RPC would read, is tested for every kind.
 WITHOUT_WATCH_RPC = {"Policy", "Secret"}

@@ -33,7 +33,7 @@ CREATE = "create table if not exists orders (id int, total int)"
 DAMAGE = "delete from orders where id > 10; alter table orders drop column total"
 ROWS = "select count(*), sum(total) from orders"
 # The phases in which the leader is killed.
-KILLS = ["RESTORING", "", "PULLING", "COPYING", "STOPPING", "SNAPSHOTTING", "VERIFYING", "REVERTING", "RECOVERING"]
+KILLS = ["RESTORING", "", "PULLING", "SNAPSHOTTING", "VERIFYING", "REVERTING", "RECOVERING"]
 
 
 class Shop:
@@ -162,7 +162,7 @@ def test_a_migration_that_damages_the_database_and_fails_leaves_the_old_version_
 
 
 def test_a_mistyped_tag_stops_nothing_and_an_edited_one_is_undone_with_its_data(shop: Shop) -> None:
-    fabric, before, source = shop.fabric, shop.facts(), shop.file.read_text()
+    before, source = shop.facts(), shop.file.read_text()
     shop.file.write_text(source.replace("server:latest", "server:next"))
     assert "the previous version still runs" in shop.compose("up", "-d", check=False).stderr
     assert shop.facts() == before
@@ -174,9 +174,10 @@ def test_a_mistyped_tag_stops_nothing_and_an_edited_one_is_undone_with_its_data(
     assert shop.facts() == before
 
     shop.publish(DAMAGE, status=1, tag="next")
-    assert "failed with exit code 1" in shop.compose("up", "-d", check=False).stderr
+    failure = shop.compose("up", "-d", check=False).stderr
     shop.file.write_text(source)
-    assert "the old images and the old data" in fabric.ctl("app", "rollback", "shop", "--restore-data", "--yes").stdout
+    assert "failed with exit code 1" in failure
+    assert "the previous version and the old data" in failure
     assert shop.facts() == before
 
 

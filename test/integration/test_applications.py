@@ -111,17 +111,17 @@ def test_database_rows_survive_replica_disruptions(fabric, tmp_path):
     fabric.ctl("delete", "-f", str(project), "--volumes", *WAIT)
 
 
-def test_a_large_directory_is_copied_into_its_volume_once(fabric, tmp_path):
+def test_a_large_directory_is_copied_into_its_volume_and_keeps_the_apps_changes(fabric, tmp_path):
     (tmp_path / "data").mkdir()
     (tmp_path / "data" / "large").write_bytes(os.urandom(40 * 2**20))
     (tmp_path / "data" / "note").write_text("local")
     project = tmp_path / "compose.yaml"
     service = f"image: {BOX}, command: [sleep, '3000'], stop_grace_period: 1s, volumes: ['./data:/data']"
     project.write_text(f"name: files\nservices: {{keeper: {{{service}}}}}\n")
-    assert "importing" in fabric.ctl("apply", "-f", str(project), *WAIT).stderr
+    assert "each deployment copies your edits" in fabric.ctl("apply", "-f", str(project), *WAIT).stderr
     assert answer(fabric, "keeper", "stat", "-c", "%s", "/data/large") == str(40 * 2**20)
     fabric.ctl("exec", "workload/keeper", "--", "sh", "-c", "echo changed >/data/note")
-    assert "importing" not in fabric.ctl("apply", "-f", str(project), *WAIT).stderr
+    fabric.ctl("apply", "-f", str(project), *WAIT)
     assert answer(fabric, "keeper", "cat", "/data/note") == "changed"
     fabric.ctl("delete", "-f", str(project), "--volumes", *WAIT)
 

@@ -13,6 +13,7 @@ from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.apps.core import audiences, former_routes, members
 from cloudless.coordinator.apps.domains import api
 from cloudless.coordinator.apps.offsite.backups import backup_of
+from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.core.service import Service, ServicePort, ServiceSpec
 from cloudless.core.spec import Metadata
 from cloudless.errors import FailedPrecondition
@@ -86,9 +87,9 @@ async def test_a_renamed_directory_keeps_the_login_and_is_not_said_to_have_new_v
     await restricted(user, text)
     await user.fabric.ctl("compose", "-f", str(user.file), "down")
     user.directory = Path(shutil.move(user.directory, user.directory.with_name("other")))
-    said = await user.compose_up(text)
+    assert "would be a new project, with the existing data of pages" in (await user.compose_up(text)).text
+    await user.cli("compose", "-f", user.write(text), "-p", "other", "up", "-d")
     assert await exposed(user) == {"a.example": "ada"}
-    assert "is a new project, with the existing data of pages" in said.text
 
 
 async def test_an_ingress_of_no_app_gets_the_audience_of_its_host(user):
@@ -122,7 +123,7 @@ async def test_another_namespace_is_warned_and_learns_nothing(user):
 async def test_what_an_earlier_release_remembered_in_the_app_outlives_it_too(user, monkeypatch):
     with monkeypatch.context() as earlier:
         earlier.setattr(audiences, "to_remember", lambda *_, **__: ())
-        earlier.setattr(former_routes, "REVISIONS_SCHEMA", 19)
+        earlier.setattr(former_routes, "REVISIONS_SCHEMA", SCHEMA)
         await restricted(user, project(web=web("a.example")))
         await user.fabric.ctl("compose", "-f", str(user.file), "down")
         assert (len(user.fabric.app.former_routes), len(user.c.state.table(HostAudience))) == (1, 0)

@@ -262,8 +262,9 @@ async def test_a_renamed_service_is_told_where_its_anonymous_data_is(shop: Shop)
         file.write_text("services: {cache: {image: redis, volumes: [/data, 'named:/named']}}\nvolumes: {named: }")
         await shop.ctl(f"compose -f {file} up -d")
     shop.edit("cache:", "redis:")
-    (warning,) = [e for e in (await shop.ctl("compose up --dry-run --remove-orphans")).err.splitlines() if "kept" in e]
-    assert "-shop-cache-0 has the data of /data of the orphan service cache" in warning
+    refused = await shop.ctl("compose up --dry-run --remove-orphans", 1)
+    (error,) = [line for line in refused.err.splitlines() if "kept" in line]
+    assert "-shop-cache-0, which has the data of /data" in error
 
 
 async def test_deleting_an_app_that_is_down_names_its_anonymous_volumes(shop: Shop) -> None:
@@ -289,7 +290,7 @@ async def test_a_renamed_directory_is_told_of_its_earlier_project(shop: Shop) ->
     shop.file.parent.rename("../store")
     refused = await shop.ctl("compose up -d", 1)
     assert "if you renamed it, add `name: shop`" in refused.err
-    assert refused.err.endswith("another published port\n")
+    assert refused.err.endswith("for a new project, add -p store\n")
     Path("compose.yaml").write_text("name: shop" + SHOP)
     await shop.ctl("compose up -d")
     assert shop.generations() == {"shop-db": 1, "shop-web": 1}

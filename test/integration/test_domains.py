@@ -178,12 +178,14 @@ async def test_exposure_lists_each_kind_of_way_and_only_what_the_caller_may_see(
 
 
 @pytest.mark.parametrize("flags", [(), ("--service", "web", "--port", "81")])
-async def test_a_deployment_warns_when_it_removes_what_a_domain_leads_to(user, flags):
+async def test_a_deployment_needs_consent_to_remove_what_a_domain_leads_to(user, flags):
     await user.compose_up(SHOP)
     await user.fabric.ctl(*ADD, "--anyone", *flags)
     assert "gets no answer" not in (await user.compose_up(SHOP.replace("web:1", "web:2"))).text
     file = user.write(SHOP.replace("  web:", "  www:"))
-    assert "a.example gets no answer" in await user.fabric.ctl("compose", "-f", file, "up", "-d", "--remove-orphans")
+    up = ("compose", "-f", file, "up", "-d", "--remove-orphans")
+    assert "a.example would get no answer" in await user.fabric.ctl(*up, code=1)
+    assert "a.example gets no answer" in await user.fabric.ctl(*up, "--erase-data")
 
 
 async def test_a_path_that_the_files_add_to_a_domain_gets_its_login(user):

@@ -264,7 +264,8 @@ def test_replicas_share_a_root_in_which_the_images_files_are_read_only(fabric, t
     more = {"replicas": 2, "securityContext": {"hostUsers": True}}
     work = {"name": "data", "mountPath": "/work", "subPath": "work"}
     rooted = manifest(name, mount={"mountPath": "/", "subPath": "root"}, mounts=[work], **more)
-    apply(fabric, rooted.replace(IMAGE, image))
+    rooted = rooted.replace(IMAGE, image)
+    fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "120s", "--erase-data", stdin=rooted)  # for two writers
     first, second = (each for each in fabric.ctl("get", "replicas", "-o", "name").stdout.split() if name in each)
 
     def run(replica: str, script: str) -> str:

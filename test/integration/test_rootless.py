@@ -148,9 +148,10 @@ def test_the_node_reports_the_devices_addresses_and_what_it_cannot_do(laptop: Ro
     assert own["addresses"][0] == server["device"]["addresses"][0]
     assert not any(address.startswith("198.19.") for address in own["addresses"])
     features = {each["name"]: each for each in own["features"]}
-    for name in ("memory-limit", "cpu-limit", "pids-limit", "persistent-volumes", "privileged"):
+    for name in ("memory-limit", "cpu-limit", "pids-limit", "privileged"):
         assert not features[f"containerd.{name}"].get("available"), name
         assert "rootless" in features[f"containerd.{name}"]["detail"]
+    assert features["containerd.persistent-volumes"]["available"]
     assert features["seccomp"]["available"]
     metrics = json.loads((laptop.data_dir / "listen.json").read_text())["metrics"]
     assert httpx.get(f"http://{metrics}/healthz", trust_env=False).status_code == 200
@@ -298,6 +299,7 @@ def test_a_volume_has_consistent_snapshots_and_moves_to_a_node_with_root(laptop:
         fabric.ctl("volume", "restore", "rows", "early", "--yes")
         first, second = lines()
         assert before <= second <= first <= min(second + 1, after)
+        fabric.ctl("uncordon", "server")
         fabric.ctl("volume", "move", "rows", "--to", "server")
         assert lines() == [first, second]
     finally:
