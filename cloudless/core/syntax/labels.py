@@ -21,6 +21,8 @@ COMPOSE_UPLOAD: Final = "compose.cloudless.dev/upload"  # label: config maps tha
 COMPOSE_INCOMPLETE: Final = "compose.cloudless.dev/incomplete"  # annotation: git has not fetched a Volume's source
 COMPOSE_CONTENT: Final = "compose.cloudless.dev/content"  # annotation: whether a Volume has data or settings
 # Label of a snapshot: "deletion" or "replacement" of uploaded files.
+SNAPSHOT_PURPOSE: Final = "cloudless.dev/update-snapshot"  # label: why a change has taken the snapshot
+TAKEN_AHEAD: Final = "copy"  # a purpose: it runs beside the old version, so that the one after the stop is small
 BEFORE_UPLOAD: Final = "compose.cloudless.dev/before-upload"
 # Of each value of that label, so that everyday edits do not push out the copy of a deleted file.
 UPLOAD_SNAPSHOTS_KEPT: Final = 10

@@ -10,18 +10,19 @@ from cloudless.coordinator.volumes.core.writers import writable
 from cloudless.coordinator.volumes.snapshots import mounts
 from cloudless.coordinator.volumes.snapshots.copies import starts
 from cloudless.core.model import WorkloadRecord
+from cloudless.core.syntax.labels import SNAPSHOT_PURPOSE, TAKEN_AHEAD
 from cloudless.resources.app.model import App
 from cloudless.resources.app.updates import AppUpdatePolicy
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, external_location, is_external
 
 # The labels of a snapshot: its app, and its purpose. Without them it is never pruned.
 OF_APP: Final = "cloudless.dev/update-of"
-PURPOSE: Final = "cloudless.dev/update-snapshot"
+PURPOSE: Final = SNAPSHOT_PURPOSE
 REVISION: Final = "revision"  # before a revision with other images
 BEFORE: Final = "before"  # the same, from an update of release 0.4
 SETTINGS: Final = "settings"  # before any other revision
 INTERIM: Final = "interim"  # of the data that a failed version has left, so it must not displace the others
-COPY: Final = "copy"  # taken ahead while the old version runs, so that the one after its stop is small
+COPY: Final = TAKEN_AHEAD
 KEPT: Final = "kept"  # of the data that a restore replaces; it is the only copy of that, and never expires
 AT_REST: Final = "cloudless.dev/at-rest"  # an annotation: the changed workloads that did not run, with spaces
 BEFORE_REVISION: Final = "cloudless.dev/before-revision"  # the number of the app's revision

@@ -27,6 +27,7 @@ from cloudless.coordinator.volumes.snapshots import default_snapshots, keepers
 from cloudless.coordinator.volumes.snapshots.commands import AdvanceSnapshotUpload, UploadStep
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.core.model import NodeState
+from cloudless.core.syntax.labels import SNAPSHOT_PURPOSE, TAKEN_AHEAD
 from cloudless.resources.snapshotschedule.model import DEFAULT_RECENT, is_default
 from cloudless.resources.volume.model import PersistentVolume, is_external
 from cloudless.resources.volumesnapshot.model import SnapshotTrigger, VolumeSnapshot
@@ -85,7 +86,9 @@ def _next_upload(
     awaiting = [(snapshot, snapshot.status.upload) for snapshot in own if snapshot.status.upload is not None]
     if any(upload.id for _, upload in awaiting) or not awaiting:
         return None
-    intact = [(snapshot, upload) for snapshot, upload in awaiting if is_restorable(state, snapshot)]
+    # One that is taken ahead of a change is deleted in a moment, and the prune of its upload would delay the others.
+    lasting = (pair for pair in awaiting if pair[0].metadata.labels.get(SNAPSHOT_PURPOSE) != TAKEN_AHEAD)
+    intact = [(snapshot, upload) for snapshot, upload in lasting if is_restorable(state, snapshot)]
     if not intact or not is_available(state, volume) or not _uploads(state, volume):
         return None
     (snapshot, upload), target = intact[-1], protection_of(state).offsite
