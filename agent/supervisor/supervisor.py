@@ -342,7 +342,7 @@ class Supervisor:
 
     def mounting(self, volume_uid: str) -> list[str]:
         """Returns the replicas that have the persistent volume."""
-        assigned = (local.state.assignment for local in self._replicas.values())
+        assigned = filter(None, (local.state.assignment for local in self._replicas.values()))
         return [each.replica_id for each in assigned if any(volume.uid == volume_uid for volume in each.volumes)]
 
     def assignment(self, replica_id: str) -> Assignment | None:
