@@ -174,6 +174,7 @@ def test_a_mistyped_tag_stops_nothing_and_an_edited_one_is_undone_with_its_data(
     assert shop.facts() == before
 
     shop.publish(DAMAGE, status=1, tag="next")
+    shop.file.write_text(source.replace("server:latest", "server:next"))
     failure = shop.compose("up", "-d", check=False).stderr
     shop.file.write_text(source)
     assert "failed with exit code 1" in failure
