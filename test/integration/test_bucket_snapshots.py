@@ -159,7 +159,6 @@ def test_snapshots_report_each_fault_and_recover_from_it(tmp_path):
         assert {each.name: each.read_bytes() for each in (tmp_path / "all").iterdir()} == bodies
 
         (tmp_path / "PASSWORD").write_text("another password, as long")
-        ctl("delete", "secret", "offsite")
         ctl("secret", "create", "generic", "offsite", *(f"--from-file={name}={tmp_path / name}" for name in SECRET))
         listing = ("backup", "list", "s3://backups", *external.flags)
         fabric.local.wait_for(lambda: "another password" in ctl(*listing).stderr, what="a snapshot with the new one")

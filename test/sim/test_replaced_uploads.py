@@ -64,6 +64,7 @@ def snapshots(project):
 
 def assert_a_snapshot_undoes(project, through):
     assert deploy(project, through, a="second", b="second") == ["second", "the application's"]
+    assert sum(BEFORE_REVISION not in each.metadata.labels for each in snapshots(project)) <= 1, "and restore points"
     taken = min(snapshots(project), key=lambda snapshot: snapshot.created_at_ms)
     assert taken.metadata.labels[BEFORE_UPLOAD] == "replacement"
     assert project.ctl("volume", "clone", taken.metadata.name, "copy", "--node", project.stage.nodes[0]).ok

@@ -14,7 +14,7 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.backup import copies, external
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.resources.stub import Query
-from cloudless.errors import FailedPrecondition, PermissionDenied
+from cloudless.errors import FailedPrecondition
 from cloudless.wording import counted
 
 _COVER_ALL: Final = (
@@ -193,12 +193,8 @@ def _await_present(app: App, timeout_ms: int, *, is_new: bool) -> pb.GetOffsiteS
     """Waits until the target has the data as it is now. A target that `is_new` gets that without a request."""
     if not is_new:
         copies.read_back(app)  # first, so that no snapshot builds on one that the bucket has lost
-        try:
-            _, failures = copies.take(app, Query(all_namespaces=True), timeout_ms, scheduled_only=True)
-        except PermissionDenied as error:
-            app.note(f"note: no snapshot was taken now, so the latest writes may have no copy: {error.message}")
-        else:
-            copies.refuse_incomplete(app, failures)
+        _, failures = copies.take(app, Query(all_namespaces=True), timeout_ms, scheduled_only=True)
+        copies.refuse_incomplete(app, failures)
     return copies.await_target(app, timeout_ms)
 
 
